@@ -1,7 +1,7 @@
 //! How it moves: the only crate that knows glommio and io_uring.
 //!
 //! A process starts with [`probe`] and [`executor`]: one pinned executor per core and one control executor. Each core runs one loop
-//! (`examples/echo.rs` shows it whole): [`net`] gives it the frames of its connections, [`mesh`] the messages of other cores, and when
+//! (`examples/echo_server.rs` shows it whole): [`net`] gives it the frames of its connections, [`mesh`] the messages of other cores, and when
 //! neither has anything it sleeps on its [`executor::Bell`]. [`grpc`], [`datagrams`] and [`desk`] serve clients of other protocols beside them. [`links`] lead to other nodes. [`mod@file`] writes what a restart needs,
 //! [`raft_runtime`] is what Raft runs on. [`listener`], [`signal`], [`clock`], [`interfaces`] and [`host`] are what else a process needs
 //! from its host.

@@ -502,18 +502,18 @@ pub fn binary() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
     BINARY.get_or_init(|| {
         let given = std::env::var_os("ROLLCALL_BINARY").map(PathBuf::from);
-        given.unwrap_or_else(|| build("rollcall", ["--bin", "rollcall"]).join("rollcall"))
+        given.unwrap_or_else(|| build().join("rollcall"))
     })
 }
 
 /// An example of the client for Rust, built in the same way.
 pub fn example(name: &str) -> PathBuf {
-    let built = build("rollcall-client", ["--example", name]);
-    built.join("examples").join(name)
+    build().join("examples").join(name)
 }
 
-/// Builds a program of a package; answers with the folder of the profile.
-fn build(package: &str, program: [&str; 2]) -> PathBuf {
+/// Builds the programs; answers with the folder of the profile. All of them, as `cargo test --workspace` has: for one alone, dependencies have
+/// other features and would be compiled once more.
+fn build() -> PathBuf {
     let test = std::env::current_exe().expect("this process has a binary");
     let profile = test
         .ancestors()
@@ -521,8 +521,8 @@ fn build(package: &str, program: [&str; 2]) -> PathBuf {
         .expect("target/<profile>/deps/<test>");
     let target = profile.parent().expect("target/<profile>");
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    command.args(["build", "--quiet", "--package", package]);
-    command.args(program).arg("--target-dir").arg(target);
+    command.args(["build", "--quiet", "--workspace", "--bins", "--examples"]);
+    command.arg("--target-dir").arg(target);
     if profile.file_name().is_some_and(|name| name != "debug") {
         command
             .arg("--profile")
@@ -532,7 +532,7 @@ fn build(package: &str, program: [&str; 2]) -> PathBuf {
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .status()
         .expect("cargo runs");
-    assert!(status.success(), "{package} does not build");
+    assert!(status.success(), "the programs do not build");
     profile.to_owned()
 }
 
