@@ -211,6 +211,13 @@ struct Place {
     publisher: Arc<Publisher>,
 }
 
+impl Place {
+    fn of(publisher: Arc<Publisher>) -> Self {
+        let head = publisher.register_id.head();
+        Self { head, publisher }
+    }
+}
+
 /// What has a place by its registration id.
 trait Placed {
     /// What is looked at first of that, and all of it.
@@ -290,12 +297,6 @@ impl Zone {
         let place = self.places.get::<dyn Placed>(register_id)?;
         Some(&place.publisher)
     }
-
-    fn put(&mut self, publisher: Arc<Publisher>) -> Option<Arc<Publisher>> {
-        let head = publisher.register_id.head();
-        let replaced = self.places.replace(Place { head, publisher })?;
-        Some(replaced.publisher)
-    }
 }
 
 impl Publishers {
@@ -318,13 +319,17 @@ impl Publishers {
         publisher: Arc<Publisher>,
         is_kept: impl FnOnce(&Publisher) -> bool,
     ) -> Result<Option<Arc<Publisher>>, Kept> {
-        let held = self.find(&publisher.register_id);
-        if held.is_some_and(|held| is_kept(held)) {
-            return Err(Kept);
-        }
-        let moved = match held.is_some_and(|held| held.zone != publisher.zone) {
-            true => self.remove(&publisher.register_id),
-            false => None,
+        let mut zones = self.zones.iter_mut();
+        let held = zones.find_map(|zone| zone.places.get_mut::<dyn Placed>(&publisher.register_id));
+        let moved = match held.map(|place| &mut place.publisher) {
+            Some(held) if is_kept(held) => return Err(Kept),
+            Some(held) if held.zone == publisher.zone => {
+                self.pushed_bytes += publisher.pushed_bytes();
+                self.pushed_bytes -= held.pushed_bytes();
+                return Ok(Some(std::mem::replace(held, publisher)));
+            }
+            Some(_) => self.remove(&publisher.register_id),
+            None => None,
         };
         self.pushed_bytes += publisher.pushed_bytes();
         let zone = match self.search(&publisher.zone) {
@@ -336,9 +341,8 @@ impl Publishers {
                 &mut self.zones[place]
             }
         };
-        let replaced = zone.put(publisher);
-        self.pushed_bytes -= replaced.as_ref().map_or(0, |it| it.pushed_bytes());
-        Ok(replaced.or(moved))
+        zone.places.replace(Place::of(publisher));
+        Ok(moved)
     }
 
     /// Takes the one with this id out; a zone leaves with its last publisher.
@@ -411,9 +415,16 @@ impl Publishers {
 
 impl FromIterator<Arc<Publisher>> for Publishers {
     fn from_iter<I: IntoIterator<Item = Arc<Publisher>>>(publishers: I) -> Self {
+        let publishers: Vec<_> = publishers.into_iter().collect();
         let mut all = Self::default();
-        for publisher in publishers {
-            all.put(publisher);
+        match publishers.first().map(|first| Name::clone(&first.zone)) {
+            // As most lists are, and a start makes hundreds of thousands.
+            Some(name) if publishers.iter().all(|it| it.zone == name) => {
+                let places = publishers.into_iter().map(Place::of).collect();
+                all.zones.push(Zone { name, places });
+                all.pushed_bytes = all.iter().map(|it| it.pushed_bytes()).sum();
+            }
+            _ => publishers.into_iter().for_each(|it| drop(all.put(it))),
         }
         all
     }

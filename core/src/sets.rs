@@ -1,50 +1,44 @@
 //! Sorted sets of which there are millions, most with few in them.
 
 use std::borrow::Borrow;
-use std::collections::BTreeSet;
-use std::ops::Bound;
-use std::{mem, slice, vec};
+use std::mem;
 
-/// As long as that many are searched and moved as fast in a row as in a tree.
-const FEW: usize = 256;
+use smallvec::SmallVec;
 
-/// A sorted set that takes hardly more than what is in it; a tree of one takes as much as one of eleven.
+/// As many as are searched and moved as fast in a row as in a tree.
+const RUN_MAX: usize = 128;
+
+/// A sorted set that takes hardly more than what is in it: a tree of one takes as much as one of eleven, and a large one is a third empty.
 #[derive(Clone, Debug)]
-pub struct SmallSet<T>(Form<T>);
-
-#[derive(Clone, Debug)]
-enum Form<T> {
-    Few(Vec<T>),
-    Many(BTreeSet<T>),
+pub struct SmallSet<T> {
+    /// In order, none of them empty.
+    runs: SmallVec<[Vec<T>; 1]>,
+    len: usize,
 }
 
 impl<T> Default for SmallSet<T> {
     fn default() -> Self {
-        Self(Form::Few(Vec::new()))
+        Self {
+            runs: SmallVec::new(),
+            len: 0,
+        }
     }
 }
 
 impl<T> SmallSet<T> {
     /// How many are in it.
     pub fn len(&self) -> usize {
-        match &self.0 {
-            Form::Few(few) => few.len(),
-            Form::Many(many) => many.len(),
-        }
+        self.len
     }
 
     /// Whether there is none.
     pub fn is_empty(&self) -> bool {
-        self.len() == 0
+        self.len == 0
     }
 
     /// All of them, in order.
     pub fn iter(&self) -> impl Iterator<Item = &T> + Clone {
-        let (few, many) = match &self.0 {
-            Form::Few(few) => (few.iter(), None),
-            Form::Many(many) => (slice::Iter::default(), Some(many)),
-        };
-        few.chain(many.into_iter().flatten())
+        self.runs.iter().flatten()
     }
 }
 
@@ -54,33 +48,40 @@ impl<T: Ord> SmallSet<T> {
     where
         T: Borrow<Q>,
     {
-        match &self.0 {
-            Form::Few(few) => find(few, sought).ok().map(|place| &few[place]),
-            Form::Many(many) => many.get(sought),
-        }
+        let (run, place) = self.search(sought);
+        place.ok().map(|place| &self.runs[run][place])
+    }
+
+    /// The same to be changed, in nothing that its order goes by.
+    pub fn get_mut<Q: Ord + ?Sized>(&mut self, sought: &Q) -> Option<&mut T>
+    where
+        T: Borrow<Q>,
+    {
+        let (run, place) = self.search(sought);
+        place.ok().map(|place| &mut self.runs[run][place])
     }
 
     /// Puts it in the place of the one that is the same in order, and returns that.
     pub fn replace(&mut self, item: T) -> Option<T> {
-        let few = match &mut self.0 {
-            Form::Few(few) => few,
-            Form::Many(many) => return many.replace(item),
+        let (run, place) = match self.search(&item) {
+            (run, Ok(place)) => return Some(mem::replace(&mut self.runs[run][place], item)),
+            (run, Err(place)) => (run, place),
         };
-        match find(few, &item) {
-            Ok(place) => Some(mem::replace(&mut few[place], item)),
-            Err(_) if few.len() == FEW => {
-                let all = mem::take(few).into_iter().chain([item]);
-                self.0 = Form::Many(all.collect());
-                None
-            }
-            Err(place) => {
-                if few.len() == few.capacity() {
-                    few.reserve_exact(1 + few.len() / 4);
-                }
-                few.insert(place, item);
-                None
-            }
+        if self.is_empty() {
+            self.runs.push(Vec::new());
         }
+        let items = &mut self.runs[run];
+        if items.len() == items.capacity() {
+            items.reserve_exact(1 + items.len() / 4);
+        }
+        items.insert(place, item);
+        self.len += 1;
+        if items.len() == RUN_MAX {
+            let behind = items.split_off(RUN_MAX / 2);
+            items.shrink_to_fit();
+            self.runs.insert(run + 1, behind);
+        }
+        None
     }
 
     /// Takes the one out that is the same in order.
@@ -88,15 +89,16 @@ impl<T: Ord> SmallSet<T> {
     where
         T: Borrow<Q>,
     {
-        let taken = match &mut self.0 {
-            Form::Few(few) => find(few, sought).ok().map(|place| few.remove(place)),
-            Form::Many(many) => many.take(sought),
-        };
-        if self.is_empty() {
-            // What was emptied keeps memory.
-            *self = Self::default();
+        let (run, place) = self.search(sought);
+        let items = self.runs.get_mut(run)?;
+        let taken = items.remove(place.ok()?);
+        self.len -= 1;
+        if items.is_empty() {
+            self.runs.remove(run);
+        } else if items.len() < items.capacity() / 2 {
+            items.shrink_to_fit();
         }
-        taken
+        Some(taken)
     }
 
     /// Those that come behind this one in order, whether or not it is there; all without one.
@@ -104,41 +106,59 @@ impl<T: Ord> SmallSet<T> {
     where
         T: Borrow<Q>,
     {
-        let (few, many) = match &self.0 {
-            Form::Few(few) => {
-                let place = few.partition_point(|it| last.is_some_and(|last| it.borrow() <= last));
-                (few[place..].iter(), None)
-            }
-            Form::Many(many) => {
-                let first = last.map_or(Bound::Unbounded, Bound::Excluded);
-                let rest = many.range((first, Bound::Unbounded));
-                (slice::Iter::default(), Some(rest))
-            }
+        let (run, place) = last.map_or((0, Err(0)), |last| self.search(last));
+        let passed = place.map_or_else(|next| next, |own| own + 1);
+        self.runs[run..].iter().flatten().skip(passed)
+    }
+
+    /// In which run it is or would be, and where there.
+    #[inline]
+    fn search<Q: Ord + ?Sized>(&self, sought: &Q) -> (usize, Result<usize, usize>)
+    where
+        T: Borrow<Q>,
+    {
+        let Some(later) = self.runs.get(1..) else {
+            return (0, Err(0));
         };
-        few.chain(many.into_iter().flatten())
+        let run = later.partition_point(|run| run[0].borrow() <= sought);
+        (
+            run,
+            self.runs[run].binary_search_by(|it| it.borrow().cmp(sought)),
+        )
+    }
+}
+
+impl<T: Ord> FromIterator<T> for SmallSet<T> {
+    /// Few that come in order are taken as they are.
+    fn from_iter<I: IntoIterator<Item = T>>(items: I) -> Self {
+        let items: Vec<_> = items.into_iter().collect();
+        let (mut set, len) = (Self::default(), items.len());
+        if (1..RUN_MAX).contains(&len) && items.is_sorted_by(|one, next| one < next) {
+            return Self {
+                runs: [items].into(),
+                len,
+            };
+        }
+        for item in items {
+            set.replace(item);
+        }
+        set
     }
 }
 
 impl<T> IntoIterator for SmallSet<T> {
     type Item = T;
-    type IntoIter =
-        std::iter::Chain<vec::IntoIter<T>, std::iter::Flatten<std::option::IntoIter<BTreeSet<T>>>>;
+    type IntoIter = std::iter::Flatten<smallvec::IntoIter<[Vec<T>; 1]>>;
 
     fn into_iter(self) -> Self::IntoIter {
-        let (few, many) = match self.0 {
-            Form::Few(few) => (few, None),
-            Form::Many(many) => (Vec::new(), Some(many)),
-        };
-        few.into_iter().chain(many.into_iter().flatten())
+        self.runs.into_iter().flatten()
     }
-}
-
-fn find<T: Borrow<Q>, Q: Ord + ?Sized>(few: &[T], sought: &Q) -> Result<usize, usize> {
-    few.binary_search_by(|it| it.borrow().cmp(sought))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     #[test]
@@ -160,5 +180,21 @@ mod tests {
         }
         assert!(set.iter().eq(&expected));
         assert!(set.into_iter().eq(expected));
+    }
+
+    #[test]
+    fn it_is_made_of_items_in_any_order() {
+        for items in [
+            vec![],
+            vec![1, 2, 3],
+            vec![1, 1, 2],
+            vec![3, 1],
+            (0..500).collect(),
+        ] {
+            let set: SmallSet<u32> = items.iter().copied().collect();
+
+            let expected = BTreeSet::from_iter(items);
+            assert!(set.len() == expected.len() && set.into_iter().eq(expected));
+        }
     }
 }
