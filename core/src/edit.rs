@@ -75,15 +75,15 @@ impl Before {
 fn equal_at_head(one: &[u8], other: &[u8]) -> u8 {
     let most = one.len().min(other.len()).min(u8::MAX.into());
     let [one, other] = [one, other].map(|bytes| &bytes[..most]);
-    // In steps that are one comparison each, then byte by byte.
-    let [(ones, _), (others, _)] = [one, other].map(<[u8]>::as_chunks::<STEP>);
-    let steps = ones
-        .iter()
-        .zip(others)
-        .take_while(|(one, other)| one == other);
-    let equal = steps.count() * STEP;
-    let rest = one[equal..].iter().zip(&other[equal..]);
-    (equal + rest.take_while(|(one, other)| one == other).count()) as u8
+    // A word at a time: the lowest bit in which two differ tells the byte.
+    let [(ones, one_rest), (others, other_rest)] = [one, other].map(<[u8]>::as_chunks::<STEP>);
+    for (step, (one, other)) in ones.iter().zip(others).enumerate() {
+        if one != other {
+            return (step * STEP + differing(one, other).trailing_zeros() as usize / 8) as u8;
+        }
+    }
+    let rest = one_rest.iter().zip(other_rest);
+    (ones.len() * STEP + rest.take_while(|(one, other)| one == other).count()) as u8
 }
 
 /// How many bytes are the same in both, up to the last.
@@ -91,18 +91,22 @@ fn equal_at_head(one: &[u8], other: &[u8]) -> u8 {
 fn equal_at_tail(one: &[u8], other: &[u8]) -> u8 {
     let most = one.len().min(other.len()).min(u8::MAX.into());
     let [one, other] = [one, other].map(|bytes| &bytes[bytes.len() - most..]);
-    let [(_, ones), (_, others)] = [one, other].map(<[u8]>::as_rchunks::<STEP>);
-    let steps = ones
-        .iter()
-        .zip(others)
-        .rev()
-        .take_while(|(one, other)| one == other);
-    let equal = steps.count() * STEP;
-    let rest = one[..most - equal].iter().zip(&other[..most - equal]).rev();
-    (equal + rest.take_while(|(one, other)| one == other).count()) as u8
+    let [(one_rest, ones), (other_rest, others)] = [one, other].map(<[u8]>::as_rchunks::<STEP>);
+    for (step, (one, other)) in ones.iter().zip(others).rev().enumerate() {
+        if one != other {
+            return (step * STEP + differing(one, other).leading_zeros() as usize / 8) as u8;
+        }
+    }
+    let rest = one_rest.iter().zip(other_rest).rev();
+    (ones.len() * STEP + rest.take_while(|(one, other)| one == other).count()) as u8
 }
 
-const STEP: usize = 16;
+/// The bits in which two words differ, those of the first byte lowest.
+fn differing(one: &[u8; STEP], other: &[u8; STEP]) -> u64 {
+    u64::from_le_bytes(*one) ^ u64::from_le_bytes(*other)
+}
+
+const STEP: usize = 8;
 
 #[cfg(test)]
 mod tests {

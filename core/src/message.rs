@@ -28,6 +28,7 @@ pub mod sync_config_request;
 pub mod sync_config_response;
 
 pub use acknowledgement::{Acknowledgement, acknowledgement};
+pub(crate) use base_register::Registration;
 pub use base_register::{BaseRegister, EventType};
 pub use boxes::Boxes;
 pub use cancel_address_request::CancelAddressRequest;

@@ -126,7 +126,12 @@ impl DataInfoId {
         reason = "no id is empty: it has a group"
     )]
     pub fn len(&self) -> usize {
-        self.parts().map(str::len).iter().sum()
+        let (written, own_instance_id) = (self.0.text.len(), self.0.instance_id_len as usize);
+        let own_group = written - self.0.data_id_len as usize - own_instance_id;
+        let left_out = |own: usize, default: &str| if own == 0 { default.len() } else { 0 };
+        written
+            + left_out(own_instance_id, DEFAULT_INSTANCE_ID)
+            + left_out(own_group, DEFAULT_GROUP)
     }
 
     /// Its place on the ring: the same for ever and everywhere.
@@ -191,12 +196,16 @@ impl fmt::Display for DataInfoId {
     }
 }
 
-fn or_default<'a>(text: &'a str, default: &'a str) -> &'a str {
-    if text.trim().is_empty() {
-        default
-    } else {
-        text
-    }
+/// Whether a text has nothing but white space.
+#[inline]
+pub(crate) fn is_blank(text: &str) -> bool {
+    text.chars().all(char::is_whitespace)
+}
+
+/// The text, and the default in place of a blank one.
+#[inline]
+pub(crate) fn or_default<'a>(text: &'a str, default: &'a str) -> &'a str {
+    if is_blank(text) { default } else { text }
 }
 
 /// The text, and nothing in place of the default.

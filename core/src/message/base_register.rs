@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use super::MessageError;
 use super::fields::read_name;
-use crate::hessian::{Reader, Writer};
+use crate::hessian::{Reader, Skim, Writer};
 
 /// The fields of the Java class `BaseRegister` that clients set; it is never sent by itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,6 +29,39 @@ pub struct BaseRegister<'a> {
     pub timestamp: Option<i64>,
     /// What the client takes for its address; not to be believed.
     pub ip: Option<Cow<'a, str>>,
+}
+
+/// What a session goes by of these. A name that is missing is empty.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Registration<'a> {
+    pub(crate) instance_id: &'a str,
+    pub(crate) zone: &'a str,
+    pub(crate) app_name: &'a str,
+    pub(crate) data_id: &'a str,
+    pub(crate) group: &'a str,
+    pub(crate) regist_id: &'a str,
+    pub(crate) version: Option<i64>,
+    pub(crate) timestamp: Option<i64>,
+}
+
+impl<'a> Registration<'a> {
+    /// Reads the values of [`FIELDS`], if they are plain and of one who registers.
+    #[inline]
+    pub(super) fn skim(skim: &mut Skim<'a>) -> Option<Self> {
+        let [instance_id, zone, app_name, data_id, group, _, regist_id] = skim.names()?;
+        // Clients leave `clientId`, `dataInfoId`, `ip` and `port` to the server.
+        skim.pass(b"NNNN\x08REGISTER")?;
+        Some(Self {
+            instance_id,
+            zone,
+            app_name,
+            data_id,
+            group,
+            regist_id,
+            version: Some(skim.long()?),
+            timestamp: Some(skim.long()?),
+        })
+    }
 }
 
 /// What a registration wants.
@@ -90,6 +123,20 @@ impl<'a> BaseRegister<'a> {
         Self {
             event_type: EventType::from_wire(None),
             ..Self::default()
+        }
+    }
+
+    /// What a session goes by.
+    pub(crate) fn registration(&self) -> Registration<'_> {
+        Registration {
+            instance_id: self.instance_id.as_deref().unwrap_or_default(),
+            zone: self.zone.as_deref().unwrap_or_default(),
+            app_name: self.app_name.as_deref().unwrap_or_default(),
+            data_id: self.data_id.as_deref().unwrap_or_default(),
+            group: self.group.as_deref().unwrap_or_default(),
+            regist_id: self.regist_id.as_deref().unwrap_or_default(),
+            version: self.version,
+            timestamp: self.timestamp,
         }
     }
 

@@ -10,7 +10,7 @@ use ahash::RandomState;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::MessageError;
-use crate::hessian::{Class, Definition, Reader, Text, Writer, definition, definition_len};
+use crate::hessian::{Class, Definition, Reader, Skim, Text, Writer, definition, definition_len};
 use crate::limits::{BOXES_PER_PUBLISHER_MAX, HESSIAN_VALUES_MAX};
 
 const CLASS: &str = "com.alipay.sofa.registry.core.model.DataBox";
@@ -137,6 +137,20 @@ impl Boxes {
     /// Reads a list of boxes; null is an empty one. Null boxes are dropped: clients fail on them.
     pub(super) fn read(reader: &mut Reader<'_>, body: &[u8]) -> Result<Self, MessageError> {
         Self::read_up_to(BOXES_PER_PUBLISHER_MAX, reader, body)
+    }
+
+    /// Reads a list of some boxes that stand as they are kept, with the definition of their class.
+    pub(super) fn skim(skim: &mut Skim<'_>) -> Option<Self> {
+        let count = skim.list().filter(|&count| count > 0)?;
+        skim.pass(&DEFINITION)?;
+        let from = skim.0;
+        for _ in 0..count {
+            skim.pass(&OBJECT)?;
+            skim.pass_text()?;
+        }
+        let bytes = &from[..from.len() - skim.0.len()];
+        skim.pass(b"z")?;
+        Some(Self::new(count.into(), bytes))
     }
 
     /// Reads the boxes of all publishers of a zone, in a push.

@@ -3,10 +3,10 @@
 //! Fields on the wire: the 14 of [`BaseRegister`], `dataList`, `attributes`. A Node client has the last two the other way
 //! round and names the list's type. `dataList` is null when the event type is `UNREGISTER`.
 
-use super::base_register::{with_base, write_no_attributes};
+use super::base_register::{Registration, with_base, write_no_attributes};
 use super::fields::{begin_message, read_fields};
 use super::{BaseRegister, Boxes, EventType, MessageError, boxes};
-use crate::hessian::{Definition, Writer, definition, definition_len};
+use crate::hessian::{Definition, Skim, Writer, definition, definition_len};
 
 /// Name of the class.
 pub const CLASS: &str = "com.alipay.sofa.registry.core.model.PublisherRegister";
@@ -14,6 +14,10 @@ pub const CLASS: &str = "com.alipay.sofa.registry.core.model.PublisherRegister";
 const FIELDS: [&str; 16] = with_base(&[], &["dataList"]);
 const DEFINITION: [u8; definition_len(CLASS, &FIELDS)] = definition(CLASS, &FIELDS);
 
+/// An object of that class.
+const OBJECT: [u8; 2] = [b'o', 0x90];
+/// An empty map.
+const NO_ATTRIBUTES: &[u8] = b"Mz";
 /// What the Java client sends, all versions of it.
 static EXPECTED: [Definition; 2] = [
     Definition::new(&DEFINITION, CLASS, &FIELDS),
@@ -27,6 +31,29 @@ pub struct PublisherRegister<'a> {
     pub base: BaseRegister<'a>,
     /// The published texts.
     pub boxes: Boxes,
+}
+
+/// A registration as the Java client nearly always writes it: names and texts in ASCII, no attributes.
+#[derive(Debug)]
+pub(crate) struct Usual<'a> {
+    pub(crate) registration: Registration<'a>,
+    pub(crate) boxes: Boxes,
+}
+
+impl<'a> Usual<'a> {
+    /// Reads the content of a frame if it is such a one, several times as fast as [`PublisherRegister::decode`] reads any.
+    #[inline]
+    pub(crate) fn skim(content: &'a [u8]) -> Option<Self> {
+        let mut skim = Skim(content.strip_suffix(NO_ATTRIBUTES)?);
+        skim.pass(&DEFINITION)?;
+        skim.pass(&OBJECT)?;
+        let registration = Registration::skim(&mut skim)?;
+        let boxes = Boxes::skim(&mut skim)?;
+        skim.0.is_empty().then_some(Self {
+            registration,
+            boxes,
+        })
+    }
 }
 
 impl<'a> PublisherRegister<'a> {
@@ -201,6 +228,32 @@ mod tests {
                 PublisherRegister::decode(&REPUBLISH[..len]).is_err(),
                 "{len}"
             );
+        }
+    }
+
+    #[test]
+    fn what_is_skimmed_is_what_is_read_whichever_byte_is_wrong_or_missing() {
+        let whole = encoded(&republish());
+        let is_skimmed = |content: &[u8]| {
+            let Some(usual) = Usual::skim(content) else {
+                return false;
+            };
+            let read = PublisherRegister::decode(content).expect("what is skimmed is sound");
+            assert_eq!(read.base.event_type, EventType::Register);
+            assert_eq!(usual.registration, read.base.registration());
+            assert_eq!(usual.boxes, read.boxes);
+            true
+        };
+
+        assert!(is_skimmed(&whole));
+        assert!(!is_skimmed(NODE) && !is_skimmed(&encoded(&unpublish())));
+        for place in 0..whole.len() {
+            assert!(!is_skimmed(&whole[..place]));
+            is_skimmed(&[&whole[..place], &whole[place + 1..]].concat());
+            for byte in 0..=u8::MAX {
+                is_skimmed(&[&whole[..place], &[byte], &whole[place + 1..]].concat());
+                is_skimmed(&[&whole[..place], &[byte], &whole[place..]].concat());
+            }
         }
     }
 }

@@ -1,14 +1,11 @@
 //! What a client may ask, checked: wire messages end here, names and registrations go inside.
 
-use std::borrow::Cow;
-
 use crate::bolt::{CODEC_HESSIAN, Frame};
 use crate::message::{
-    self, BaseRegister, Boxes, EventType, MessageError, PublisherRegister, packed,
-    publisher_register,
+    self, BaseRegister, Boxes, EventType, MessageError, Registration, packed, publisher_register,
 };
 use crate::nacos::Wanted;
-use crate::names::{DataInfoId, Interner, Name, Owner, RegisterId, Scope};
+use crate::names::{DataInfoId, Interner, Name, Owner, RegisterId, Scope, is_blank, or_default};
 
 use crate::access::Right;
 
@@ -93,17 +90,13 @@ impl Request {
         names: &mut Interner,
         home_zone: &str,
     ) -> Result<Self, MessageError> {
-        if frame.codec == CODEC_HESSIAN && frame.class == publisher_register::CLASS.as_bytes() {
-            // What there is most of is read where it stays.
-            let mut register = PublisherRegister::empty();
-            register.read(frame.content)?;
-            let PublisherRegister { base, boxes } = &mut register;
-            return Ok(Self::publisher(
-                base,
-                std::mem::take(boxes),
-                names,
-                home_zone,
-            ));
+        if frame.codec == CODEC_HESSIAN
+            && frame.class == publisher_register::CLASS.as_bytes()
+            && let Some(usual) = publisher_register::Usual::skim(frame.content)
+            && let Ok(declared) = declared(&usual.registration, names, home_zone)
+        {
+            let boxes = Some(usual.boxes);
+            return Ok(Self::Publisher { declared, boxes });
         }
         let message = message::Request::of(frame)?;
         Ok(Self::from_wire(message, names, home_zone))
@@ -240,31 +233,30 @@ fn checked(
         EventType::Unregister => false,
         other => return Err(Refusal::UnknownEventType(other.as_str().to_owned())),
     };
-    let data_id = required("dataId", &base.data_id)?;
-    let register_id = required("registId", &base.regist_id)?;
-    let zone = match optional(&base.zone) {
-        blank if blank.trim().is_empty() => home_zone,
-        zone => zone,
-    };
-    let (instance_id, group) = (optional(&base.instance_id), optional(&base.group));
-    let declared = Declared {
-        data_info_id: names.data_info_id(data_id, instance_id, group),
+    Ok((declared(&base.registration(), names, home_zone)?, registers))
+}
+
+#[inline]
+fn declared(
+    said: &Registration<'_>,
+    names: &mut Interner,
+    home_zone: &str,
+) -> Result<Declared, Refusal> {
+    let data_id = required("dataId", said.data_id)?;
+    let register_id = required("registId", said.regist_id)?;
+    Ok(Declared {
+        data_info_id: names.data_info_id(data_id, said.instance_id, said.group),
         register_id: RegisterId::new(register_id),
-        version: base.version.ok_or(Refusal::Missing("version"))?,
-        timestamp: base.timestamp.unwrap_or(0),
-        zone: names.intern(zone),
-        app: names.intern(optional(&base.app_name)),
-    };
-    Ok((declared, registers))
+        version: said.version.ok_or(Refusal::Missing("version"))?,
+        timestamp: said.timestamp.unwrap_or(0),
+        zone: names.intern(or_default(said.zone, home_zone)),
+        app: names.intern(said.app_name),
+    })
 }
 
-fn required<'a>(field: &'static str, value: &'a Option<Cow<'_, str>>) -> Result<&'a str, Refusal> {
-    match optional(value) {
-        blank if blank.trim().is_empty() => Err(Refusal::Missing(field)),
-        text => Ok(text),
+fn required<'a>(field: &'static str, value: &'a str) -> Result<&'a str, Refusal> {
+    match is_blank(value) {
+        true => Err(Refusal::Missing(field)),
+        false => Ok(value),
     }
-}
-
-fn optional<'a>(value: &'a Option<Cow<'_, str>>) -> &'a str {
-    value.as_deref().unwrap_or("")
 }

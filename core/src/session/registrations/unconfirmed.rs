@@ -133,13 +133,14 @@ impl Changes {
 
     /// What was sent in this turn and is not confirmed has a deadline from here on.
     pub(super) fn end_turn(&mut self, now: Instant) {
-        for token in std::mem::take(&mut self.sent) {
-            if self.find(token).is_some() {
+        for &token in &self.sent {
+            if self.have(token) {
                 // Bounded by what is unconfirmed: each has one deadline.
                 self.deadlines
                     .push_back((now + limits::ANSWER_WITHIN, token));
             }
         }
+        self.sent.clear();
     }
 
     /// The next whose owner is silent for too long.

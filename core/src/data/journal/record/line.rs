@@ -164,11 +164,13 @@ impl Next<'_> {
             between,
         } = self.boxes;
         let id = self.register_id;
-        let mut line = [0; 26];
+        // Filled where it stays: to copy what was just put together byte by byte waits for each of them.
+        let start = out.len();
+        out.extend_from_slice(&[0; 26]);
+        let line = &mut out[start..][..26];
         line[..7].copy_from_slice(&[Self::VARIANT, v, c, r, t, self.box_count, id.len() as u8]);
         line[7..23].copy_from_slice(&id);
         line[23..].copy_from_slice(&[head, tail, between.len() as u8]);
-        out.extend_from_slice(&line);
         out.extend_from_slice(between);
     }
 }

@@ -1,0 +1,78 @@
+//! Values in their plainest forms, for whoever knows how a message is usually written.
+//!
+//! It keeps no tables and has no errors: what is otherwise, or wrong, is nothing here, and is left to the [`Reader`](super::Reader).
+
+use super::cursor::{Cursor, Scalar};
+
+/// What is left of a body.
+#[derive(Debug)]
+pub(crate) struct Skim<'a>(pub(crate) &'a [u8]);
+
+impl<'a> Skim<'a> {
+    /// Passes these very bytes.
+    #[inline]
+    pub(crate) fn pass<const N: usize>(&mut self, expected: &[u8; N]) -> Option<()> {
+        let (first, rest) = self.0.split_first_chunk()?;
+        (first == expected).then(|| self.0 = rest)
+    }
+
+    /// Reads so many values in a row that are null, which is empty here, or ASCII of less than 128 letters. Their heads are ASCII too, so all is
+    /// checked at once.
+    #[inline]
+    pub(crate) fn names<const N: usize>(&mut self) -> Option<[&'a str; N]> {
+        let (mut places, mut end) = ([(0, 0); N], 0);
+        for place in &mut places {
+            let (head, len) = match *self.0.get(end..)? {
+                [b'N', ..] => (1, 0),
+                [len @ 0..=0x1f, ..] => (1, len),
+                [b'S', 0, len, ..] => (3, len),
+                _ => return None,
+            };
+            let start = end + head;
+            end = start + usize::from(len);
+            *place = (start, end);
+        }
+        let (all, rest) = self.0.split_at_checked(end)?;
+        let all = str::from_utf8(all).ok().filter(|all| all.is_ascii())?;
+        self.0 = rest;
+        let mut names = [""; N];
+        for (name, (start, end)) in names.iter_mut().zip(places) {
+            *name = all.get(start..end)?;
+        }
+        Some(names)
+    }
+
+    /// Reads a long.
+    #[inline]
+    pub(crate) fn long(&mut self) -> Option<i64> {
+        let (&tag, rest) = self.0.split_first()?;
+        let mut cursor = Cursor::new(rest);
+        let Ok(Some(Scalar::Long(value))) = cursor.scalar_after(tag) else {
+            return None;
+        };
+        self.0 = cursor.rest();
+        Some(value)
+    }
+
+    /// Reads the head of a list without a type, of less than 256 items.
+    #[inline]
+    pub(crate) fn list(&mut self) -> Option<u8> {
+        self.pass(b"Vn")?;
+        let (&len, rest) = self.0.split_first()?;
+        self.0 = rest;
+        Some(len)
+    }
+
+    /// Passes a text of ASCII in one chunk.
+    #[inline]
+    pub(crate) fn pass_text(&mut self) -> Option<()> {
+        let (text, rest) = match *self.0 {
+            [len @ 0..=0x1f, ref rest @ ..] => rest.split_at_checked(len.into()),
+            [b'S', high, low, ref rest @ ..] => {
+                rest.split_at_checked(u16::from_be_bytes([high, low]).into())
+            }
+            _ => None,
+        }?;
+        text.is_ascii().then(|| self.0 = rest)
+    }
+}
