@@ -1,8 +1,9 @@
 //! Puts records together again to what a shard held when the last of them was written.
 //!
 //! Per publisher the record of the highest version wins, so neither order nor repetition matters: segments may be read in any
-//! order, a snapshot may overlap what was written meanwhile, and records of several shards may be mixed. All are gathered in a
-//! row and sorted now and then: a table per service would be as many cold lines of memory as there are records.
+//! order, a snapshot may overlap what was written meanwhile, and records of several shards may be mixed. Those of a few services
+//! are gathered on one pile and sorted now and then: a table per service would be as many cold lines of memory as there are records, and
+//! one pile for all would be sorted outside of every cache.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -20,9 +21,8 @@ pub struct Replay {
     places: Table<DataInfoId, Option<usize>>,
     /// Each service with the highest version of its records.
     services: Vec<(DataInfoId, DatumVersion)>,
-    /// What became of publishers: sorted, and the newest of each only, up to the last sweep.
-    fates: Vec<Fate>,
-    sweep_at: usize,
+    /// One for every [`Pile::SERVICES`] of them.
+    piles: Vec<Pile>,
     highest: DatumVersion,
     records: u64,
 }
@@ -51,6 +51,14 @@ pub struct ReplayedService {
     pub publishers: Vec<Arc<Publisher>>,
 }
 
+/// What became of the publishers of some services.
+#[derive(Debug, Default)]
+struct Pile {
+    fates: Vec<Fate>,
+    /// So many were left by the last sweep: sorted, and the newest of each publisher only.
+    swept: usize,
+}
+
 /// What became of one publisher at one version.
 #[derive(Debug)]
 struct Fate {
@@ -63,16 +71,12 @@ struct Fate {
 }
 
 impl Replay {
-    /// So many outdated records at least are worth a sweep.
-    const FIRST_SWEEP: usize = if cfg!(test) { 100 } else { 1 << 17 };
-
     /// One that has taken nothing yet.
     pub fn new(seed: Seed) -> Self {
         Self {
             places: seed.table(),
             services: Vec::new(),
-            fates: Vec::new(),
-            sweep_at: Self::FIRST_SWEEP,
+            piles: Vec::new(),
             highest: DatumVersion::NOTHING_KNOWN,
             records: 0,
         }
@@ -96,7 +100,7 @@ impl Replay {
                 publisher,
             } => {
                 if let Some(service) = self.place(*service, *version, names, is_mine) {
-                    self.fates.push(Fate {
+                    self.piles[service / Pile::SERVICES].add(Fate {
                         service,
                         register_id: publisher.register_id().to_register_id(),
                         version: *version,
@@ -110,7 +114,7 @@ impl Replay {
                 register_id,
             } => {
                 if let Some(service) = self.place(*service, *version, names, is_mine) {
-                    self.fates.push(Fate {
+                    self.piles[service / Pile::SERVICES].add(Fate {
                         service,
                         register_id: register_id.to_register_id(),
                         version: *version,
@@ -123,15 +127,10 @@ impl Replay {
             }
             Record::Ceiling { .. } | Record::Sealed => {}
         }
-        if self.fates.len() >= self.sweep_at {
-            self.sweep();
-            self.sweep_at = (2 * self.fates.len()).max(Self::FIRST_SWEEP);
-        }
     }
 
     /// All that is left, in an order that depends on nothing but itself.
-    pub fn finish(mut self) -> Replayed {
-        self.sweep();
+    pub fn finish(self) -> Replayed {
         let unwanted = self.places.len() - self.services.len();
         let service = |(data_info_id, version)| ReplayedService {
             data_info_id,
@@ -139,12 +138,15 @@ impl Replay {
             publishers: Vec::new(),
         };
         let mut services: Vec<_> = self.services.into_iter().map(service).collect();
-        for run in self
-            .fates
-            .chunk_by_mut(|one, other| one.service == other.service)
-        {
-            let publishers = run.iter_mut().filter_map(|fate| fate.publisher.take());
-            services[run[0].service].publishers = publishers.collect();
+        for mut pile in self.piles {
+            pile.sweep();
+            for run in pile
+                .fates
+                .chunk_by_mut(|one, other| one.service == other.service)
+            {
+                let publishers = run.iter_mut().filter_map(|fate| fate.publisher.take());
+                services[run[0].service].publishers = publishers.collect();
+            }
         }
         services.sort_unstable_by(|one, other| one.data_info_id.cmp(&other.data_info_id));
         Replayed {
@@ -178,9 +180,24 @@ impl Replay {
         if place.is_some() {
             self.services
                 .push((data_info_id.clone(), DatumVersion::NOTHING_KNOWN));
+            let piles = self.services.len().div_ceil(Pile::SERVICES);
+            self.piles.resize_with(piles, Pile::default);
         }
         self.places.insert(data_info_id, place);
         place
+    }
+}
+
+impl Pile {
+    const SERVICES: usize = if cfg!(test) { 2 } else { 32 };
+    /// So many records at least are worth a sweep.
+    const FIRST_SWEEP: usize = if cfg!(test) { 100 } else { 1 << 12 };
+
+    fn add(&mut self, fate: Fate) {
+        self.fates.push(fate);
+        if self.fates.len() >= Self::FIRST_SWEEP.max(2 * self.swept) {
+            self.sweep();
+        }
     }
 
     /// Leaves the newest of each publisher. Also of those that are gone: what is older may still come.
@@ -188,6 +205,7 @@ impl Replay {
         self.fates.sort_by(Fate::newest_first);
         self.fates
             .dedup_by(|older, newer| older.key() == newer.key());
+        self.swept = self.fates.len();
     }
 }
 
