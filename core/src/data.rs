@@ -37,6 +37,7 @@ use crate::declare::Declare;
 use crate::exchange::{Denial, Removal, ToData, ToSession, Token};
 use crate::limits;
 use crate::machine::{Instant, Machine, Now};
+use crate::memory::Stock;
 use crate::names::{DataInfoId, Member, NodeId, RegisterId};
 use crate::parcel::Parcel;
 use crate::publisher::{Order, Publisher};
@@ -182,7 +183,7 @@ pub struct Data {
     protect: Duration,
     /// Datums with publishers that are held, by when these go.
     holds: BTreeSet<(Instant, DataInfoId)>,
-    stored_publishers: usize,
+    stored: Stock,
     room: Room,
     awaiting: Option<Awaiting>,
     /// Publishers that are shown and await their client.
@@ -228,7 +229,7 @@ impl Data {
             emptied: Emptied::default(),
             protect: Duration::ZERO,
             holds: BTreeSet::new(),
-            stored_publishers: 0,
+            stored: Stock::default(),
             room: Room::default(),
             awaiting: None,
             awaited: 0,
@@ -340,8 +341,8 @@ impl Data {
                 Some(was)
             }
             Shift::Shown { was, is } => {
+                self.stored.replace(was.as_deref(), Some(&is));
                 if was.is_none() {
-                    self.stored_publishers += 1;
                     self.keep(data_info_id);
                 }
                 let version = self.mark_changed(now, data_info_id);
@@ -350,7 +351,7 @@ impl Data {
                 was
             }
             Shift::Gone { was } => {
-                self.stored_publishers -= 1;
+                self.stored.replace(Some(&was), None);
                 let version = self.mark_changed(now, data_info_id);
                 self.touch(data_info_id, Some(&was.register_id));
                 self.journal.removed(data_info_id, &was, version);

@@ -36,6 +36,7 @@ pub mod fence;
 pub mod parcel;
 
 mod edit;
+mod memory;
 mod tombstones;
 
 pub mod data;

@@ -13,6 +13,7 @@ mod in_flight;
 mod index;
 mod interests;
 pub mod lane;
+mod pages;
 mod place;
 pub mod pushes;
 pub mod refusal;

@@ -155,6 +155,16 @@ stats! {
             published_bytes = "held",
             published_bytes_max = "limit",
         }
+        /// Memory by what it is for, reckoned from how many there are of each. The program's own code counts with the first core.
+        Gauge "memory_bytes" by "kind" {
+            memory_publishers = "publishers",
+            memory_subscribers = "subscribers",
+            memory_services = "services",
+            memory_lists = "lists",
+            memory_connections = "connections",
+            memory_buffers = "buffers",
+            memory_program = "program",
+        }
         /// Publishers of connections that we ended, kept for a grace.
         Gauge "publishers_in_grace" { publishers_in_grace }
         /// Publishers known from before a restart whose clients have not come back.
@@ -330,6 +340,15 @@ stats! {
             push_socket_to_ack = "socket_to_ack",
             push_total = "total",
         }
+    }
+}
+
+impl Stats {
+    /// Bytes of memory by what they are for.
+    pub fn memory(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        let family = Self::NUMBERS.iter().filter(|it| it.name == "memory_bytes");
+        let kinds = family.flat_map(|family| family.samples);
+        kinds.map(|kind| (kind.value, *(kind.read)(self)))
     }
 }
 

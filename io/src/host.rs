@@ -36,6 +36,12 @@ pub fn resident_bytes() -> Option<u64> {
     kib_of("VmRSS:", &status)
 }
 
+/// Those of them that are its code and that of its libraries.
+pub fn program_bytes() -> Option<u64> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    kib_of("RssFile:", &status)
+}
+
 /// A limit in a file; `max` is none.
 fn bytes(file: &Path) -> Option<u64> {
     fs::read_to_string(file).ok()?.trim().parse().ok()

@@ -51,6 +51,9 @@ use self::standstill::UntakenEnds;
 use self::transport::{Event, Key, Transport};
 use crate::executor::Ringer;
 
+/// What a connection takes here, with its slot, its deadline and its place in the transport.
+const CONNECTION_BYTES: usize = size_of::<Connection>() + 64;
+
 /// Which way bytes take to the kernel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransportKind {
@@ -358,6 +361,12 @@ impl<F: Framing> Net<F> {
         stats.ring_buffers_exhausted += trouble.no_buffers;
         stats.queue_partial_bytes += self.partial_bytes as u64;
         stats.queue_write_bytes += self.pool.owed() as u64;
+        stats.memory_connections += (self.slots.len() * CONNECTION_BYTES) as u64;
+        let shared = u64::from(self.settings.receive_buffers)
+            * u64::from(self.settings.receive_buffer_bytes);
+        let own = self.pool.kept() + self.pool.owed() + self.partial_bytes;
+        // The shared ones are memory once something was received into them.
+        stats.memory_buffers += own as u64 + shared.min(traffic.bytes_in);
     }
 
     /// When to poll if nothing else happens first.

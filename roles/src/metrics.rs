@@ -9,6 +9,7 @@ mod links;
 use std::fmt::{Display, Write};
 
 use rollcall_core::stats::{Family, Histogram, Kind, Sample, Stats};
+use rollcall_io::host;
 
 use crate::admin::{Answered, ClusterFacts, Facts, Phase};
 
@@ -91,6 +92,14 @@ fn about_the_node(text: &mut Exposition, facts: &Facts, push_stopped: bool, answ
             "gauge",
         );
         text.sample("tls_certificate_ends_seconds", "", ends_ms / 1000);
+    }
+    if let Some(bytes) = host::resident_bytes() {
+        text.family(
+            "resident_bytes",
+            "Memory of the process, as the kernel counts it.",
+            "gauge",
+        );
+        text.sample("resident_bytes", "", bytes);
     }
     text.family("cores", "Data cores.", "gauge");
     text.sample("cores", "", facts.cores);

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::limits;
 use crate::machine::Instant;
+use crate::memory;
 use crate::names::{DataInfoId, Name, RegisterId};
 use crate::publisher::Publisher;
 use crate::query::{
@@ -45,14 +46,18 @@ impl Data {
     /// Adds what this shard holds.
     pub fn count(&self, counts: &mut Counts) {
         counts.datums = self.datums.len() as u64;
-        counts.stored_publishers = self.stored_publishers as u64;
+        counts.stored_publishers = self.stored.count as u64;
         counts.awaiting_publishers = self.awaiting() as u64;
     }
 
     /// The counters, with the gauges as they are.
     pub fn gauge(&mut self) -> &Stats {
         self.stats.datums = self.datums.len() as u64;
-        self.stats.stored_publishers = self.stored_publishers as u64;
+        self.stats.stored_publishers = self.stored.count as u64;
+        self.stats.memory_publishers =
+            (self.stored.record_bytes() + self.stored.listed_bytes()) as u64;
+        self.stats.memory_services = (self.datums.len() * memory::SERVICE_BYTES) as u64;
+        self.stats.memory_buffers = self.journal.pending_bytes() as u64;
         self.stats.queue_changes = self.changed.len() as u64;
         self.stats.publishers_awaiting = self.awaiting() as u64;
         let cluster = self.cluster.as_ref();

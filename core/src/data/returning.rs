@@ -21,12 +21,14 @@ impl Data {
         let mut awaited = Vec::new();
         for service in replayed {
             let data_info_id = service.data_info_id;
-            self.stored_publishers += service.publishers.len();
+            // Once for a service: all cores count in one place, and they start together.
+            let weights = service.publishers.iter().map(|it| it.weight());
+            self.room.await_back(weights.sum());
             for publisher in &service.publishers {
-                self.room.await_back(publisher.weight());
                 self.journal.put_unseen(&data_info_id, publisher, None);
             }
             let datum = Datum::replayed(service.version, service.publishers);
+            self.stored.add(datum.publishers());
             let is_empty = datum.publishers().is_empty();
             *self.datums.get_or_insert(&data_info_id) = datum;
             match is_empty {
@@ -34,7 +36,7 @@ impl Data {
                 false => awaited.push(data_info_id),
             }
         }
-        let publishers = self.stored_publishers;
+        let publishers = self.stored.count;
         (self.return_grace, self.awaited) = (grace, publishers);
         if !is_complete {
             self.unsure = self.versions.highest();

@@ -298,7 +298,7 @@ impl Data {
                 continue;
             };
             let version = datum.version();
-            self.stored_publishers -= datum.publishers().len();
+            self.stored.take(datum.publishers());
             self.awaited -= datum.awaiting as usize;
             datum.awaited().for_each(|it| self.room.settle(it.weight()));
             for publisher in datum.publishers().iter() {
@@ -321,8 +321,7 @@ impl Data {
         if let Some(registration) = registration {
             let register_id = registration.register_id;
             let (was, is) = datum.paste_claims(&register_id, registration.claims);
-            self.stored_publishers += usize::from(is.is_some());
-            self.stored_publishers -= usize::from(was.is_some());
+            self.stored.replace(was.as_deref(), is.as_deref());
             if let Some(is) = is.as_ref().filter(|it| it.awaits_client()) {
                 self.awaited += 1;
                 self.room.await_back(is.weight());

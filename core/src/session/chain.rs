@@ -1,6 +1,6 @@
 //! A queue through the entries of a table: it allocates nothing, holds each entry once, and an entry leaves it from anywhere at once.
 
-use slab::Slab;
+use std::ops::IndexMut;
 
 use super::index::Index;
 
@@ -66,7 +66,7 @@ impl<I: Index> Chain<I> {
     }
 
     /// Puts an entry at the end, unless it waits already.
-    pub(super) fn push<T: Linked<I>>(&mut self, table: &mut Slab<T>, index: I) {
+    pub(super) fn push(&mut self, table: &mut impl IndexMut<usize, Output: Linked<I>>, index: I) {
         let link = table[index.place()].link();
         if link.waits {
             return;
@@ -84,14 +84,14 @@ impl<I: Index> Chain<I> {
     }
 
     /// Takes the first entry out.
-    pub(super) fn pop<T: Linked<I>>(&mut self, table: &mut Slab<T>) -> Option<I> {
+    pub(super) fn pop(&mut self, table: &mut impl IndexMut<usize, Output: Linked<I>>) -> Option<I> {
         let first = self.first?;
         self.remove(table, first);
         Some(first)
     }
 
     /// Takes an entry out, if it waits.
-    pub(super) fn remove<T: Linked<I>>(&mut self, table: &mut Slab<T>, index: I) {
+    pub(super) fn remove(&mut self, table: &mut impl IndexMut<usize, Output: Linked<I>>, index: I) {
         let link = std::mem::take(table[index.place()].link());
         if !link.waits {
             return;
@@ -110,6 +110,8 @@ impl<I: Index> Chain<I> {
 
 #[cfg(test)]
 mod tests {
+    use slab::Slab;
+
     use super::*;
 
     impl Index for usize {

@@ -1,9 +1,8 @@
 //! What a core knows of each connection whose socket it has.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use slab::Slab;
+use thin_vec::ThinVec;
 
 use crate::clients::Clients;
 use crate::limits;
@@ -12,6 +11,7 @@ use crate::names::{Address, ConnectId, CoreId, Name};
 use super::answer::ReplyTo;
 use super::in_flight::Unacknowledged;
 use super::index::{ConnectionIndex, GroupIndex, Index};
+use super::pages::Pages;
 
 /// One connected client.
 #[derive(Debug)]
@@ -74,8 +74,8 @@ impl Connection {
             && let Some(former) = self.apps.last.replace(Name::clone(app))
         {
             let others = &mut self.apps.others;
-            if others.len() < limits::APPS_PER_CONNECTION_MAX {
-                others.insert(former);
+            if others.len() < limits::APPS_PER_CONNECTION_MAX && !others.contains(&former) {
+                others.push(former);
             }
         }
     }
@@ -97,7 +97,7 @@ impl Connection {
 #[derive(Debug, Default)]
 struct Apps {
     last: Option<Name>,
-    others: BTreeSet<Name>,
+    others: ThinVec<Name>,
 }
 
 /// A set of this node's cores.
@@ -122,7 +122,7 @@ impl CoreSet {
 pub(super) struct Connections {
     /// Those of the core's ring, then foreign ones.
     by_slot: [Vec<Option<ConnectionIndex>>; 2],
-    places: Slab<Connection>,
+    places: Pages<Connection>,
     /// How many are foreign.
     foreign: usize,
 }
@@ -206,8 +206,7 @@ impl Connections {
         &self,
         start: u64,
     ) -> impl Iterator<Item = (u64, Option<&Connection>)> {
-        let places = usize::try_from(start).unwrap_or(usize::MAX)..self.places.capacity();
-        places.map(|place| (place as u64, self.places.get(place)))
+        self.places.places_from(start)
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Connection> {

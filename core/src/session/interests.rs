@@ -16,6 +16,7 @@ use crate::declare::Shown;
 use crate::exchange::{Change, ToData};
 use crate::limits;
 use crate::machine::{Instant, Now};
+use crate::memory::Stock;
 use crate::message::packed;
 use crate::meta::MetaState;
 use crate::nacos::Worlds;
@@ -77,6 +78,8 @@ pub(super) struct Interests {
     watched: Table<DataInfoId, Watched>,
     /// The same services in order.
     roster: Roster,
+    /// Who is in their views.
+    viewed: Stock,
     /// Services with something to hand out at the end of this turn, each once.
     changed: VecDeque<DataInfoId>,
     /// Owners that were asked: when to ask again.
@@ -102,6 +105,7 @@ impl Interests {
         Self {
             watched: seed.table(),
             roster: Roster::default(),
+            viewed: Stock::default(),
             changed: VecDeque::new(),
             unanswered: VecDeque::new(),
             idle: BTreeSet::new(),
@@ -118,6 +122,11 @@ impl Interests {
     /// Whether nothing is watched.
     pub(super) fn are_none(&self) -> bool {
         self.watched.is_empty()
+    }
+
+    /// How many services are watched, and who is in their views.
+    pub(super) fn stock(&self) -> (usize, Stock) {
+        (self.watched.len(), self.viewed)
     }
 
     /// Bytes of encoded bodies that are held for late subscribers.
@@ -259,7 +268,9 @@ impl Interests {
             }
             return;
         }
+        self.viewed.take(&view.publishers);
         view.apply(to, changes);
+        self.viewed.add(&view.publishers);
         self.mark_changed(data_info_id);
     }
 
@@ -283,7 +294,11 @@ impl Interests {
         {
             return;
         }
-        watched.view = Some(View::new(version, publishers));
+        let view = View::new(version, publishers);
+        self.viewed.add(&view.publishers);
+        if let Some(former) = watched.view.replace(view) {
+            self.viewed.take(&former.publishers);
+        }
         self.mark_changed(data_info_id);
     }
 
@@ -543,6 +558,9 @@ impl Interests {
             let dropped = self.watched.remove(&data_info_id);
             let bodies = dropped.iter().flat_map(|watched| watched.bodies.values());
             self.cached_bytes -= bodies.map(Body::len).sum::<usize>();
+            if let Some(view) = dropped.and_then(|watched| watched.view) {
+                self.viewed.take(&view.publishers);
+            }
             self.roster.remove(&data_info_id);
             needs.push(Need::Tell(ToData::NoInterest { data_info_id }));
         }

@@ -75,6 +75,13 @@ impl Place {
         }
     }
 
+    /// Which part of all slots other nodes own, from 0 to 1.
+    pub(super) fn part_of_others(&self) -> f64 {
+        let rows = || self.table.iter().flat_map(|table| table.rows());
+        let of_others = rows().filter(|(_, row)| row.owner != self.me.node);
+        of_others.count() as f64 / rows().count().max(1) as f64
+    }
+
     /// Whether another node may own a service. Asked in every turn, so it looks at two nodes at most.
     pub fn has_other_nodes(&self) -> bool {
         let nodes = self.table.iter().flat_map(|table| table.nodes());

@@ -48,6 +48,7 @@ use super::connections::Connections;
 use super::in_flight::InFlights;
 use super::index::{ConnectionIndex, GroupIndex, Index, TopicIndex};
 use super::lane::Slice;
+use super::pages::Pages;
 
 /// What the table of contents has to do for the pushes.
 #[derive(Debug)]
@@ -70,7 +71,7 @@ pub(super) enum Need {
 pub(super) struct Pushes {
     topics: Slab<Topic>,
     by_key: Table<TopicKey, TopicIndex>,
-    groups: Slab<Group>,
+    groups: Pages<Group>,
     /// How many sit in all groups together.
     census: Census,
     /// What they take of the node's memory.
@@ -92,7 +93,7 @@ impl Pushes {
         Self {
             topics: Slab::new(),
             by_key: seed.table(),
-            groups: Slab::new(),
+            groups: Pages::default(),
             census: Census::default(),
             share,
             by_service: Firsts::new(seed),
@@ -118,11 +119,9 @@ impl Pushes {
         &self,
         start: u64,
     ) -> impl Iterator<Item = (u64, Option<(&TopicKey, &Group)>)> {
-        let start = usize::try_from(start).unwrap_or(usize::MAX);
-        (start..self.groups.capacity()).map(|place| {
-            let group = self.groups.get(place);
+        self.groups.places_from(start).map(|(place, group)| {
             let group = group.map(|group| (&self.topics[group.topic.place()].key, group));
-            (place as u64, group)
+            (place, group)
         })
     }
 
@@ -295,6 +294,7 @@ impl Pushes {
     fn add_topic(&mut self, key: TopicKey, needs: &mut Vec<Need>) -> TopicIndex {
         let index = TopicIndex::of(self.topics.insert(Topic::new(key.clone())));
         self.by_key.insert(key.clone(), index);
+        self.share.replace(0, key.weight());
         needs.push(Need::Watch(key));
         index
     }

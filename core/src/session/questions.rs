@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::bolt::Protocol;
 use crate::limits;
+use crate::memory;
 use crate::names::{ConnectId, CoreId, DataInfoId, Name, Scope};
 use crate::query::{
     Answer, ConfiguratorRow, ConnectionRow, Counts, Cursor, DataInfoIdRow, Gathered, HeldPublisher,
@@ -84,7 +85,25 @@ impl Session {
         self.stats.queue_parked_requests =
             self.parked.iter().map(|parked| parked.len() as u64).sum();
         self.stats.queue_behind = self.pushes.behind() as u64;
+        self.gauge_memory();
         &self.stats
+    }
+
+    /// Records of services that this node owns are shared with its shard, which counts them.
+    fn gauge_memory(&mut self) {
+        let of_others = self.place.part_of_others();
+        let unshared = |bytes: usize| (bytes as f64 * of_others) as u64;
+        let (watched, viewed) = self.interests.stock();
+        let declared = self.registrations.count() * memory::DECLARED_BYTES;
+        let topics = self.pushes.topic_count() * memory::TOPIC_BYTES;
+        let stats = &mut self.stats;
+        stats.memory_publishers = declared as u64 + unshared(self.registrations.bytes() - declared);
+        stats.memory_subscribers =
+            (stats.subscribers + stats.configurators) * memory::SUBSCRIBER_BYTES as u64;
+        stats.memory_services = (topics + watched * memory::WATCHED_BYTES) as u64;
+        stats.memory_lists =
+            stats.bodies_bytes + viewed.listed_bytes() as u64 + unshared(viewed.record_bytes());
+        stats.memory_connections = stats.connections * size_of::<Connection>() as u64;
     }
 
     fn counts(&self) -> Counts {

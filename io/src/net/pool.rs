@@ -28,6 +28,11 @@ impl Pool {
         self.owed
     }
 
+    /// Bytes of the buffers that wait here.
+    pub(crate) fn kept(&self) -> usize {
+        self.outgoing.bytes + self.flights.bytes + self.partials.bytes
+    }
+
     /// Counts what was queued.
     pub(crate) fn charge(&mut self, out: &mut Outgoing) {
         out.waiting.charge(&mut self.owed);

@@ -38,6 +38,9 @@ pub(crate) async fn stats(node: &dyn Node) -> Result<Vec<Stats>, Unanswered> {
             other => return Err(misunderstood(core, &other)),
         }
     }
+    if let Some(first) = all.first_mut() {
+        first.memory_program = rollcall_io::host::program_bytes().unwrap_or_default();
+    }
     Ok(all)
 }
 

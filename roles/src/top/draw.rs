@@ -6,7 +6,7 @@ use ratatui::backend::TestBackend;
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Style, Stylize};
 use ratatui::text::{Line, Span, Text};
-use ratatui::widgets::{Cell, Row, Table};
+use ratatui::widgets::{Cell, Paragraph, Row, Table, Wrap};
 
 use super::view::{Order, View};
 
@@ -62,6 +62,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, view: &View) {
         lines(faults),
         after(1),
         lines(counts),
+        lines(view.memory.len().div_ceil(usize::from(area.width.max(1)))),
         after(1),
         lines(cores.len()),
         after(1),
@@ -75,6 +76,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, view: &View) {
         health,
         _,
         first,
+        memory,
         _,
         busy,
         _,
@@ -89,6 +91,8 @@ pub(super) fn draw(frame: &mut Frame<'_>, view: &View) {
     let [left, right] = Layout::horizontal(columns).areas(first);
     draw_counts(frame, view, left);
     draw_latency(frame, view, right);
+    let kinds = Paragraph::new(view.memory.as_str()).wrap(Wrap { trim: true });
+    frame.render_widget(kinds.dim(), memory);
     frame.render_widget(Text::from(cores), busy);
     draw_nodes(frame, view, cluster);
     draw_services(frame, view, services);
@@ -333,6 +337,8 @@ mod tests {
             "n2 does not answer",
             "100/s registrations",
             "the whole way",
+            "publishers 15",
+            ", other 5",
             "Core 1  █████░░░░░  50 %",
             "silent",
             "com.example.Orders",

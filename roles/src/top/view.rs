@@ -65,6 +65,8 @@ pub(super) struct View {
     pub(super) faults: Vec<String>,
     /// What there is on the node, how many, and how often something happens to it.
     pub(super) counts: Vec<[String; 3]>,
+    /// What its memory is for, the largest first.
+    pub(super) memory: String,
     /// Of what time latencies are.
     pub(super) lately: String,
     /// Until when what part of all changes had come how far.
@@ -108,6 +110,7 @@ impl View {
             about: format!("up {}", figures::span(now.load.up_ms)),
             faults,
             counts: between.counts(now.load.resident_bytes),
+            memory: between.memory(now.load.resident_bytes),
             lately: match before {
                 Some(_) => format!("last {:.0} s", between.seconds),
                 None => "since its start".to_owned(),
@@ -200,6 +203,18 @@ impl Between {
             format!("{} registered", figures::bytes(now.published_bytes)),
         ]);
         counts
+    }
+
+    fn memory(&self, resident_bytes: u64) -> String {
+        let mut kinds: Vec<_> = self.now.memory().collect();
+        let known = kinds.iter().map(|(_, bytes)| bytes).sum();
+        kinds.push(("other", resident_bytes.saturating_sub(known)));
+        kinds.retain(|(_, bytes)| *bytes > 0);
+        kinds.sort_by_key(|(_, bytes)| std::cmp::Reverse(*bytes));
+        let told = kinds
+            .iter()
+            .map(|(kind, bytes)| format!("{kind} {}", figures::bytes(*bytes)));
+        told.collect::<Vec<_>>().join(", ")
     }
 
     fn latency(&self) -> Vec<[String; 3]> {
@@ -331,6 +346,7 @@ pub(super) mod tests {
             requests_publish: counted,
             connections_bolt: 3,
             publishers: 1_234,
+            memory_publishers: 15 << 20,
             ..Stats::default()
         };
         (0..counted).for_each(|_| busy.push_total.record(900_000));

@@ -20,7 +20,7 @@ use crate::version::DatumVersion;
 #[derive(Debug)]
 pub(super) struct View {
     pub(super) version: DatumVersion,
-    publishers: Publishers,
+    pub(super) publishers: Publishers,
     /// The version that zones have which did not change since this view began.
     base: DatumVersion,
     zone_versions: BTreeMap<Name, DatumVersion>,

@@ -9,17 +9,20 @@ use crate::names::DataInfoId;
 use crate::session::index::{ConnectionIndex, GroupIndex};
 use crate::tables::Seed;
 
+/// They lie in so many tables, which grow one by one: twenty million moved at once would hold the core up for a third of a second.
+const TABLES: usize = 256;
+
 /// The first groups. Whoever asks knows the groups, and tells which one it means.
 #[derive(Debug)]
 pub(super) struct Firsts {
-    table: HashTable<(u32, GroupIndex)>,
+    tables: Vec<HashTable<(u32, GroupIndex)>>,
     hasher: RandomState,
 }
 
 impl Firsts {
     pub(super) fn new(seed: Seed) -> Self {
         Self {
-            table: HashTable::new(),
+            tables: vec![HashTable::new(); TABLES],
             hasher: seed.hasher(),
         }
     }
@@ -36,7 +39,7 @@ impl Firsts {
         is_it: impl Fn(GroupIndex) -> bool,
     ) -> Option<GroupIndex> {
         let hash = self.hash(connection, data_info_id);
-        let found = self.table.find(spread(hash), |&(known, group)| {
+        let found = self.tables[table_of(hash)].find(spread(hash), |&(known, group)| {
             known == hash && is_it(group)
         });
         found.map(|(_, group)| *group)
@@ -51,23 +54,26 @@ impl Firsts {
         first: Option<GroupIndex>,
     ) {
         let hash = self.hash(connection, data_info_id);
+        let table = &mut self.tables[table_of(hash)];
         let Some(former) = former else {
             if let Some(first) = first {
                 let rehash = |(hash, _): &_| spread(*hash);
-                self.table
-                    .insert_unique(spread(hash), (hash, first), rehash);
+                table.insert_unique(spread(hash), (hash, first), rehash);
             }
             return;
         };
-        let entry = self
-            .table
-            .find_entry(spread(hash), |(_, group)| *group == former);
+        let entry = table.find_entry(spread(hash), |(_, group)| *group == former);
         match (entry, first) {
             (Ok(mut entry), Some(first)) => entry.get_mut().1 = first,
             (Ok(entry), None) => drop(entry.remove()),
             (Err(_), _) => unreachable!("{former:?} was first"),
         }
     }
+}
+
+/// By the highest bits, as a table finds places by the lowest.
+fn table_of(hash: u32) -> usize {
+    (hash >> (u32::BITS - TABLES.ilog2())) as usize
 }
 
 /// The table looks at the highest bits, too.

@@ -75,9 +75,14 @@ impl Pushes {
         if self.is_full(&seat, former.is_none()) {
             return Joined::Full;
         }
-        let weight = subscriber.weight(&seat.key.data_info_id, &seat.zone);
+        let weight = subscriber.weight(&seat.zone);
         let freed = former.map_or(0, |(group, place)| self.weight_at(group, place));
-        if weight > freed && !self.share.has_room(weight - freed) {
+        // Whom an operator has be shown nothing must not lose its seat by that.
+        let needed = match seat.key.slice == Slice::Nothing || self.has_topic(&seat.key) {
+            true => weight,
+            false => weight + seat.key.weight(),
+        };
+        if needed > freed && !self.share.has_room(needed - freed) {
             let limit = self.share.limit();
             return Joined::NoMemory { limit };
         }
@@ -88,7 +93,7 @@ impl Pushes {
         match former {
             Some((other, place)) if other == group => {
                 let was = std::mem::replace(&mut it.subscribers[place], subscriber);
-                let was = was.weight(&seat.key.data_info_id, &seat.zone);
+                let was = was.weight(&seat.zone);
                 self.share.replace(was, weight);
             }
             _ => {
@@ -113,8 +118,7 @@ impl Pushes {
 
     fn weight_at(&self, group: GroupIndex, place: usize) -> usize {
         let group = &self.groups[group.place()];
-        let key = &self.topics[group.topic.place()].key;
-        group.subscribers[place].weight(&key.data_info_id, &group.zone)
+        group.subscribers[place].weight(&group.zone)
     }
 
     /// A subscriber leaves, whichever scope and zone it sits in. True if it was there.
@@ -274,7 +278,7 @@ impl Pushes {
         let key = &self.topics[topic.place()].key;
         self.census.take(&key.slice, group.subscribers.len());
         let gone = group.subscribers.iter();
-        let weights = gone.map(|it| it.weight(&key.data_info_id, &group.zone));
+        let weights = gone.map(|it| it.weight(&group.zone));
         self.share.replace(weights.sum(), 0);
         let it = &mut self.topics[topic.place()];
         if let Some(moved) = it.remove(group.place as usize) {
@@ -287,6 +291,7 @@ impl Pushes {
             self.agenda.remove(&mut self.topics, topic);
             let topic = self.topics.remove(topic.place());
             self.by_key.remove(&topic.key);
+            self.share.replace(topic.key.weight(), 0);
             needs.push(Need::Unwatch(topic.key));
         }
     }

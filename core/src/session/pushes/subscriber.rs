@@ -2,11 +2,9 @@
 
 use std::num::NonZeroU64;
 
-use crate::names::{DataInfoId, Name, RegisterId};
+use crate::memory;
+use crate::names::{Name, RegisterId};
 use crate::version::DatumVersion;
-
-/// What one takes beside its names: itself, its group, and the group's places in the tables of service and connection.
-const OVERHEAD_BYTES: usize = 600;
 
 /// One subscriber or configurator.
 #[derive(Clone, Debug)]
@@ -47,10 +45,10 @@ impl Subscriber {
         }
     }
 
-    /// What it takes in memory where it sits for this service in this zone. Names count although others may share them.
-    pub(super) fn weight(&self, data_info_id: &DataInfoId, zone: &Name) -> usize {
+    /// What it takes in memory where it sits in this zone. Names count although others may share them.
+    pub(super) fn weight(&self, zone: &Name) -> usize {
         let own = self.register_id.text_bytes() + self.app.len();
-        OVERHEAD_BYTES + own + data_info_id.len() + zone.len()
+        memory::SUBSCRIBER_BYTES + own + zone.len()
     }
 
     /// What it acknowledged last.

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use serde::{Deserialize, Serialize};
 
 use crate::machine::Instant;
+use crate::memory;
 use crate::names::DataInfoId;
 use crate::session::chain::{Chain, Link, Linked};
 use crate::session::index::{GroupIndex, TopicIndex};
@@ -20,6 +21,13 @@ pub struct TopicKey {
     pub data_info_id: DataInfoId,
     /// Which part.
     pub slice: Slice,
+}
+
+impl TopicKey {
+    /// What its first subscriber on a core adds to the memory of the node, at most.
+    pub(super) fn weight(&self) -> usize {
+        memory::TOPIC_BYTES + memory::WATCHED_BYTES + self.data_info_id.len()
+    }
 }
 
 #[derive(Debug)]

@@ -188,7 +188,7 @@ fn of_several_that_are_on_their_way_the_last_that_was_taken_stands() {
 #[test]
 fn who_subscribes_again_under_longer_names_needs_room_for_them() {
     let rules = Rules {
-        memory: Budget::new(3_000),
+        memory: Budget::new(4_800),
         ..Rules::default()
     };
     let mut node = Node::with_rules(1, &rules);
@@ -299,6 +299,45 @@ fn names_and_subscriptions_take_memory_like_everything_else() {
     ));
     node.close(client, EndedBy::Peer);
     assert_eq!(node.stats().published_bytes, 0);
+}
+
+#[test]
+fn the_first_subscriber_of_a_service_takes_far_more_than_the_next() {
+    let rules = Rules {
+        memory: Budget::new(4_500),
+        ..Rules::default()
+    };
+    let mut node = Node::with_rules(1, &rules);
+    let mut is_taken = |service: &str| {
+        let client = node.open(0);
+        node.subscribe(client, service, "subscriber");
+        !matches!(node.last_answer(), Answer::Refused(_))
+    };
+
+    assert!(is_taken("one"));
+    assert!(!is_taken("another"));
+    assert!((0..8).all(|_| is_taken("one")));
+}
+
+#[test]
+fn memory_is_told_by_kind_and_is_none_when_all_have_gone() {
+    let mut node = Node::new(2);
+    let (publisher, subscriber) = (node.open(0), node.open(1));
+    node.publish(publisher, "a", 1, "short");
+    node.subscribe(subscriber, "a", "subscriber");
+    node.publish(publisher, "a", 2, &"x".repeat(10_000));
+    node.settle();
+
+    let stats = node.stats();
+    for once in [stats.memory_publishers, stats.memory_lists] {
+        assert!((10_000..11_000).contains(&once), "{once}");
+    }
+    assert!(stats.memory_subscribers > 0 && stats.memory_connections > 0);
+
+    node.close(subscriber, EndedBy::Peer);
+    node.close(publisher, EndedBy::Peer);
+    node.pass(2 * limits::EMPTY_DATUM_KEPT);
+    assert_eq!(node.stats().memory().find(|(_, bytes)| *bytes > 0), None);
 }
 
 #[test]
