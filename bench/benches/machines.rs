@@ -2,6 +2,8 @@
 
 use std::hint::black_box;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::ops::Range;
+use std::process::Command;
 use std::sync::Arc;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
@@ -27,6 +29,8 @@ const ME: Member = Member {
     core: CoreId(0),
 };
 const SEED: Seed = Seed(7);
+/// So many registrations, or deliveries, are counted together.
+const LOT: usize = 1_000;
 
 fn now(ms: u64) -> Now {
     Now {
@@ -150,26 +154,48 @@ impl Core {
             out: Vec::with_capacity(64 << 10),
             changes: 0,
         };
-        for slot in 0..=count {
-            core.tell(session::Event::Opened {
-                connect_id: connection(slot),
-                stamp: slot as u64 + 1,
-                peer: address(),
-                local: address(),
-            });
-        }
+        (0..=count).for_each(|slot| core.open(slot));
         for slot in 1..=count {
-            let request = Request::Subscriber {
-                declared: declared(2, slot, 1),
-                scope: Scope::DataCenter,
-                takes_packed: false,
-                registers: true,
-            };
-            core.ask(slot, request);
+            core.ask(slot, subscription(declared(2, slot, 1)));
         }
         let pushes = core.turns();
         assert_eq!(pushes, count, "everyone gets a first push");
         core
+    }
+
+    fn open(&mut self, slot: usize) {
+        self.tell(session::Event::Opened {
+            connect_id: connection(slot),
+            stamp: slot as u64 + 1,
+            peer: address(),
+            local: address(),
+        });
+    }
+
+    /// Others connect, and get what it takes to publish: ten publishers each, fifty to a service.
+    fn others(&mut self, numbers: Range<usize>, version: u8) -> Vec<(usize, Declared, Boxes)> {
+        let (like, boxes) = (declared(3, 0, version.into()), boxes(version.into()));
+        let other = |number: usize| {
+            let slot = 2 * LOT + number / 10;
+            if version == 1 && number.is_multiple_of(10) {
+                self.open(slot);
+            }
+            let declared = Declared {
+                data_info_id: service(1 + number / 50),
+                register_id: register_id(3, number),
+                ..like.clone()
+            };
+            (slot, declared, boxes.clone())
+        };
+        numbers.map(other).collect()
+    }
+
+    fn publish(&mut self, others: Vec<(usize, Declared, Boxes)>) {
+        for (slot, declared, boxes) in others {
+            let boxes = Some(boxes);
+            self.ask(slot, Request::Publisher { declared, boxes });
+        }
+        self.turns();
     }
 
     fn ask(&mut self, slot: usize, request: Request) {
@@ -275,6 +301,15 @@ impl Core {
     }
 }
 
+fn subscription(declared: Declared) -> Request {
+    Request::Subscriber {
+        declared,
+        scope: Scope::DataCenter,
+        takes_packed: false,
+        registers: true,
+    }
+}
+
 fn declared(kind: u16, number: usize, version: i64) -> Declared {
     Declared {
         data_info_id: service(0),
@@ -299,5 +334,50 @@ fn fan_out(c: &mut Criterion) {
     group.finish();
 }
 
-criterion_group!(benches, datum_put, fan_out);
+/// Do a registration and a delivery cost more where a core holds many publishers and as many subscriptions? `bench/instructions` says at how many
+/// it wants them counted.
+fn among_others(c: &mut Criterion) {
+    let counted_at = std::env::var("ROLLCALL_COUNTED_AT").ok();
+    let count = |switch: &str| {
+        if counted_at.is_some() {
+            let this = format!("--pid={}", std::process::id());
+            let told = Command::new("vgdb")
+                .args([&this, "instrumentation", switch])
+                .status();
+            assert!(told.is_ok_and(|it| it.success()), "valgrind runs this");
+        }
+    };
+    let mut core = Core::with_subscribers(LOT);
+    let mut lots = (0..).map(|lot| lot * LOT..(lot + 1) * LOT).peekable();
+    for held in counted_at.as_deref().unwrap_or("1000,100000").split(',') {
+        let held: usize = held.parse().expect("numbers of publishers");
+        while let Some(lot) = lots.next_if(|lot| lot.start < held) {
+            let others = core.others(lot, 1);
+            core.publish(others.clone());
+            for (slot, declared, _) in others {
+                core.ask(slot, subscription(declared));
+            }
+            core.turns();
+        }
+        c.bench_function(&format!("among_others/{held}"), |b| {
+            b.iter(|| assert_eq!(core.change(), LOT))
+        });
+        let lot = lots.next().expect("there is no last");
+        count("on");
+        for version in [1, 2] {
+            let others = core.others(lot.clone(), version);
+            counted(Box::new(|| core.publish(others)));
+        }
+        counted(Box::new(|| assert_eq!(core.change(), LOT)));
+        count("off");
+    }
+}
+
+/// Callgrind knows it by its name.
+#[inline(never)]
+fn counted(work: Box<dyn FnOnce() + '_>) {
+    work();
+}
+
+criterion_group!(benches, datum_put, fan_out, among_others);
 criterion_main!(benches);

@@ -65,6 +65,7 @@ pub(crate) enum Scenario {
     /// Watchers over plain HTTP and programs with the Rust client, beside clients over Bolt.
     Followers(Followers),
     /// Ten million publishers and forty million subscriptions, or a part of them: memory, speed meanwhile, and a kill.
+    #[command(name = "box")]
     Full(Full),
     /// Registrations and heartbeats of others while one core pushes to many, back to back.
     Neighbours(Neighbours),
@@ -207,9 +208,12 @@ pub(crate) struct Followers {
 /// As much as one server is to hold.
 #[derive(Debug, Group)]
 pub(crate) struct Full {
-    /// Which part of it: 8 takes 3 GiB and some minutes, 1 a machine of 24 GiB.
-    #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u16).range(1..))]
-    pub(crate) part: u16,
+    /// Which part of it: 1 takes a machine of 24 GiB. An eighth where nothing is said, or as much as fits.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=2_000))]
+    pub(crate) part: Option<u16>,
+    /// How long the server rests before its memory is read: what is free goes back to the kernel within 10 s.
+    #[arg(long, default_value_t = 12_000)]
+    pub(crate) rest_ms: u64,
 }
 
 /// Questions by DNS.

@@ -1,54 +1,39 @@
-//! As many registrations as the largest user of SOFARegistry has, or a part of them, on one server: what each takes, and how it serves meanwhile.
+//! As many registrations as the largest user of SOFARegistry has, or a part of them, on one server: what each takes, how it serves meanwhile, and
+//! how soon it is back from a kill.
 //!
 //! Ten million publishers and forty million subscriptions come on two million connections there. Here fewer sockets have more of each, where
-//! descriptors end; what a connection costs by itself is measured by [`crate::idle`] and added.
+//! descriptors end; what the others would take is added, and both sums are shown.
+
+mod population;
 
 use std::io;
 use std::time::{Duration, Instant};
 
-use rollcall_core::message::Boxes;
+use rollcall_core::stats::Stats;
 use serde_json::json;
 
 use crate::args::{Common, Full, Publish};
-use crate::clients::Clients;
-use crate::crowd::Crowd;
 use crate::fanout::{self, Length, Load};
 use crate::goals::{at_least, at_most};
 use crate::host::Seats;
-use crate::progress::Progress;
-use crate::publish;
-use crate::report::{Report, median, ms, rounded};
+use crate::report::{Moments, Plot, Report, median, ms, rounded};
 use crate::target::Target;
-use crate::wire::{self, Registration};
+use crate::{process, publish};
+use population::{CONNECTIONS, Population, Step};
 
-/// The whole of it.
-const PUBLISHERS: usize = 10_000_000;
-const SERVICES: usize = 200_000;
-const SUBSCRIPTIONS: usize = 40_000_000;
-const CONNECTIONS: usize = 2_000_000;
-/// Published bytes of each.
-const TEXT_BYTES: usize = 100;
-/// Sockets that stand for those connections.
-const SOCKETS_MAX: usize = 5_000;
-/// Sockets that register before all others say that they live.
-const SOCKETS_AT_ONCE: usize = 100;
-/// One of so many services registers before the others: what a server takes once is none of theirs.
-const SERVICES_BY_FIRST: usize = 5;
-const PING_EVERY: Duration = Duration::from_secs(30);
-/// What a connection without a registration costs: of `idle`, less its subscription.
-const CONNECTION_BYTES: f64 = 540.0;
-
-/// Before the memory is read: what is free goes back to the kernel within 10 s.
-const REST: Duration = Duration::from_secs(12);
 /// Of a change, while all of it is loaded.
 const SUBSCRIBERS: usize = 1_000;
-
-/// What is compared with an empty server.
-const CHANGE: &str = "change until 1,000 have it, ms";
-const REGISTRATIONS: &str = "registrations/s";
+/// What the whole of it needs of a host, with the kernel's part and the load generator's.
+const HOST_BYTES: u64 = 16 << 30;
+/// Which part is taken where nobody says it, and the host has the memory.
+const EVERYDAY_PART: u64 = 8;
+/// Short turns in place of a long one, as for [`crate::cores`].
+const ROUNDS: usize = 3;
 /// The tables.
-const MEMORY: &str = "full: what each takes";
-const SERVING: &str = "full: serving meanwhile, beside an empty server";
+const EACH: &str = "box: what each takes";
+const KINDS: &str = "box: memory by kind, as the server tells it";
+const SERVING: &str = "box: serving meanwhile, beside an empty server";
+const KILLED: &str = "box: killed, and started again";
 
 /// Loads a server step by step, has it take turns with an empty one, and kills it.
 pub(crate) fn run(
@@ -57,274 +42,280 @@ pub(crate) fn run(
     seats: Seats,
     report: &mut Report,
 ) -> io::Result<()> {
-    let progress = Progress::new(format!("full, 1/{}", options.part), 6);
-    let target = Target::start(common.spawn, seats, common.cores)?;
-    let mut crowd = Registered::come(target, options.part.into())?;
-    for kind in [
-        Kind::First,
-        Kind::Service,
-        Kind::Publisher,
-        Kind::Subscription,
-    ] {
-        progress.begin(format_args!("each {}", kind.name()));
-        crowd.register(kind, report)?;
-        progress.step();
+    let fits = rollcall_io::host::memory_bytes().map_or(1, |has| HOST_BYTES.div_ceil(has));
+    let part = options
+        .part
+        .map_or(fits.max(EVERYDAY_PART) as usize, usize::from);
+    let cores = seats.cpus.min(2);
+    let seats = seats
+        .apart
+        .map_or(seats.shared(), |apart| seats.with(apart));
+    let target = Target::start(common.spawn, seats, cores)?;
+    let mut all = Population::new(part)?;
+    let taken = fill(
+        &mut all,
+        &target,
+        Duration::from_millis(options.rest_ms),
+        report,
+    )?;
+    judge_memory(&all, &taken, report);
+    tell_kinds(&target, report)?;
+    let both = vec![target, Target::start(common.spawn, seats, cores)?];
+    let mut target = serve(both, &mut all, ROUNDS * common.rounds, report)?;
+    all.problem().into_iter().for_each(|it| report.problem(it));
+    // Their connections are open still, or the server would have taken them off.
+    let start = target.crash(seats, cores)?;
+    let replayed: u64 = start.replayed.iter().map(|core| core.publishers).sum();
+    if replayed < all.publishers() as u64 {
+        report.problem(format!(
+            "{replayed} of {} publishers are there after a kill",
+            all.publishers()
+        ));
     }
-    let whole = crowd.whole_gib();
-    report.headline(
-        format!("{} GiB", rounded(whole)),
-        "for ten million publishers and forty million subscriptions on two million connections"
-            .to_owned(),
-        format!("reckoned from 1/{} of them", options.part),
-    );
-    progress.begin("an empty server beside it");
-    let mut target = crowd.serve(common, seats, report)?;
-    progress.step();
-    progress.begin("it is killed");
-    let start = target.crash(seats, common.cores)?;
-    progress.step();
-    // With as many cores, each replays its part.
-    let all = start.took.as_secs_f64() * (usize::from(options.part) * common.cores) as f64 / 2.0;
     report.row(
-        SERVING,
-        json!({"what": "ready after a kill", "loaded": ms(start.took)}),
+        KILLED,
+        json!({"cores": cores, "publishers": replayed, "ready_ms": ms(start.took)}),
     );
-    judge(whole, all, report);
+    let whole = rounded(start.took.as_secs_f64() * (part * cores) as f64 / 2.0);
+    at_most(
+        report,
+        "ready after a kill, for all publishers and two cores",
+        " s",
+        Some(whole),
+        10.0,
+        5.0,
+    );
     Ok(())
 }
 
-/// What registers, in the order in which it does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
-    /// The first publisher of the first services.
-    First,
-    /// That of each other service.
-    Service,
-    Publisher,
-    Subscription,
+/// What a server took, in bytes.
+struct Taken {
+    empty: f64,
+    filled: f64,
+    /// For each of a step, beyond its text.
+    each: [f64; Step::ALL.len()],
 }
 
-impl Kind {
-    fn name(self) -> &'static str {
-        match self {
-            Self::First => "one of the first services, with what is taken once",
-            Self::Service => "service with a publisher",
-            Self::Publisher => "publisher",
-            Self::Subscription => "subscription",
-        }
-    }
-}
-
-/// All who are registered.
-struct Registered {
-    target: Target,
-    clients: Clients,
-    crowd: Crowd,
-    part: usize,
-    sockets: usize,
-    pinged: Instant,
-    /// Before the first came, in KiB, and after the last.
-    resident: [u64; 2],
-}
-
-impl Registered {
-    fn come(target: Target, part: usize) -> io::Result<Self> {
-        let mut clients = Clients::new()?;
-        let sockets = (CONNECTIONS / part).min(SOCKETS_MAX);
-        clients.connect(target.address, sockets)?;
-        let mut all = Self {
-            target,
-            clients,
-            crowd: Crowd::default(),
-            part,
-            sockets,
-            pinged: Instant::now(),
-            resident: [0; 2],
-        };
-        all.resident = [all.rest()?; 2];
-        Ok(all)
-    }
-
-    fn count(&self, kind: Kind) -> usize {
-        match kind {
-            Kind::First => SERVICES / SERVICES_BY_FIRST / self.part,
-            Kind::Service => SERVICES / self.part - self.count(Kind::First),
-            Kind::Publisher => (PUBLISHERS - SERVICES) / self.part,
-            Kind::Subscription => SUBSCRIPTIONS / self.part,
-        }
-    }
-
-    /// Registers all of a kind, and tells what each takes.
-    fn register(&mut self, kind: Kind, report: &mut Report) -> io::Result<()> {
-        let (count, services) = (self.count(kind), SERVICES / self.part);
-        let registered_before = match kind {
-            Kind::Service => self.count(Kind::First),
-            _ => 0,
-        };
-        let each = count.div_ceil(self.sockets);
-        let text = wire::text(0, TEXT_BYTES);
-        let boxes: Boxes = [text.as_str()].into_iter().collect();
-        let listens = kind == Kind::Subscription;
-        // Each socket awaits as many lists.
-        let count = if listens { each * self.sockets } else { count };
+/// Has everybody come.
+fn fill(
+    all: &mut Population,
+    target: &Target,
+    rest: Duration,
+    report: &mut Report,
+) -> io::Result<Taken> {
+    let resident = || (target.resident_kib().unwrap_or_default() << 10) as f64;
+    let empty = resident();
+    let mut taken = Taken {
+        empty,
+        filled: empty,
+        each: Default::default(),
+    };
+    let mut line = Vec::new();
+    for step in Step::ALL {
         let begin = Instant::now();
-        for first in (0..self.sockets).step_by(SOCKETS_AT_ONCE) {
-            let sockets = first..self.sockets.min(first + SOCKETS_AT_ONCE);
-            let pushes = if listens { each } else { 0 };
-            let write = |socket: usize, out: &mut Vec<u8>| {
-                let numbers = count.min(socket * each)..count.min((socket + 1) * each);
-                for number in numbers.clone() {
-                    let registration = Registration {
-                        data_id: format!(
-                            "com.example.Service{}:1.0@DEFAULT",
-                            (registered_before + number) % services
-                        ),
-                        register_id: wire::register_id(kind as u16 + 1, number),
-                        version: 1,
-                    };
-                    let request_id = u32::try_from(number).expect("fewer than request ids");
-                    match listens {
-                        true => registration.subscribe(request_id, out),
-                        false => registration.publish(request_id, &boxes, out),
-                    }
-                }
-                numbers.len()
-            };
-            self.crowd
-                .register(&mut self.clients, sockets, pushes, write)?;
-            self.ping(PING_EVERY)?;
-        }
+        let count = all.take(step, target, || {
+            line.push((Instant::now(), mib(resident())))
+        })?;
         let took = begin.elapsed();
-        let resident = self.rest()?;
-        let more = resident.saturating_sub(self.resident[1]) << 10;
-        let text = if listens { 0 } else { TEXT_BYTES as u64 };
-        let registered = count as u64;
+        all.rest(rest)?;
+        let before = std::mem::replace(&mut taken.filled, resident());
+        let each = ((taken.filled - before) / count as f64).round();
+        taken.each[step as usize] = each - step.text_bytes() as f64;
         report.row(
-            MEMORY,
+            EACH,
             json!({
-                "what": kind.name(),
-                "count": registered,
+                "what": step.name(),
+                "count": count,
                 "seconds": rounded(took.as_secs_f64()),
-                "resident_mib": resident >> 10,
-                "bytes_each": more / registered,
-                "overhead_bytes_each": (more / registered).saturating_sub(text),
+                "resident_mib": mib(taken.filled),
+                "bytes_each": each,
+                "overhead_bytes_each": taken.each[step as usize],
             }),
         );
-        self.resident[1] = resident;
-        Ok(())
     }
-
-    /// The memory of all of them, with connections for which there were no sockets.
-    fn whole_gib(&self) -> f64 {
-        let [before, after] = self.resident.map(|kib| (kib << 10) as f64);
-        let missing = CONNECTIONS / self.part - self.sockets;
-        let all = (after - before + missing as f64 * CONNECTION_BYTES) * self.part as f64;
-        (before + all) / f64::from(1 << 30)
-    }
-
-    /// Lets the server do what it does when it is left alone; answers with its memory.
-    fn rest(&mut self) -> io::Result<u64> {
-        let until = Instant::now() + REST;
-        self.clients
-            .poll_until(REST, &mut self.crowd, |_| Instant::now() >= until)?;
-        Ok(self.target.resident_kib().unwrap_or_default())
-    }
-
-    /// Has all say that they live, unless they did so lately.
-    fn ping(&mut self, every: Duration) -> io::Result<()> {
-        if self.pinged.elapsed() < every {
-            return Ok(());
-        }
-        self.pinged = Instant::now();
-        let mut ping = Vec::new();
-        wire::heartbeat(0, &mut ping);
-        for socket in 0..self.sockets {
-            self.clients.send(socket, &ping)?;
-        }
-        let answered = self.crowd.heartbeats + self.sockets;
-        self.clients
-            .poll_until(PING_EVERY, &mut self.crowd, |it| it.heartbeats >= answered)?;
-        Ok(())
-    }
-
-    /// Changes and registrations of others, by turns with those of an empty server.
-    fn serve(mut self, common: &Common, seats: Seats, report: &mut Report) -> io::Result<Target> {
-        self.ping(Duration::ZERO)?;
-        let empty = Target::start(common.spawn, seats, common.cores)?;
-        let load = Load {
-            subscribers: SUBSCRIBERS,
-            payload: 1 << 10,
-            length: Length::usual(SUBSCRIBERS),
-        };
-        let stages = fanout::turns(vec![self.target, empty], load, common.rounds)?;
-        let p50 = |stage: &fanout::Stage| median(stage.rounds.iter().map(fanout::Round::p50_ms));
-        tell(CHANGE, [&stages[0], &stages[1]].map(p50), report);
-        let targets = stages.into_iter().map(|stage| stage.target).collect();
-        let options = Publish {
-            connections: 64,
-            outstanding: Vec::new(),
-            payload: publish::TEXT_BYTES,
-            round_ms: 500,
-            subscriber: false,
-            spread: false,
-        };
-        let stages = publish::turns(targets, &options, 32, common.rounds)?;
-        let rate =
-            |stage: &publish::Stage| median(stage.rounds.iter().map(publish::Round::per_second));
-        tell(REGISTRATIONS, [&stages[0], &stages[1]].map(rate), report);
-        let problem = self.crowd.problem();
-        problem.into_iter().for_each(|it| report.problem(it));
-        let first = stages.into_iter().next().expect("both are there");
-        Ok(first.target)
-    }
-}
-
-fn tell(what: &str, [loaded, empty]: [f64; 2], report: &mut Report) {
-    report.row(
-        SERVING,
-        json!({
-            "what": what,
-            "loaded": rounded(loaded),
-            "empty": rounded(empty),
-            "by_empty": rounded(loaded / empty),
-        }),
-    );
-}
-
-/// Holds it against the numbers to reach.
-fn judge(whole_gib: f64, ready_s: f64, report: &mut Report) {
-    let each = |report: &Report, kind: Kind| {
-        report.figure(
-            MEMORY,
-            &[("what", kind.name().into())],
-            "overhead_bytes_each",
-        )
+    let moments = Moments {
+        name: target.name.clone(),
+        lines: vec![line],
     };
-    let by_empty =
-        |report: &Report, what: &str| report.figure(SERVING, &[("what", what.into())], "by_empty");
-    let measure = "memory for all of it, reckoned";
-    at_most(report, measure, " GiB", Some(whole_gib), 16.0, 12.0);
-    let subscription = each(report, Kind::Subscription);
+    report.plot(
+        EACH,
+        Plot::over_time(
+            "Resident memory while they come".to_owned(),
+            "MiB",
+            vec![moments],
+        ),
+    );
+    Ok(taken)
+}
+
+fn judge_memory(all: &Population, taken: &Taken, report: &mut Report) {
+    let each = |step: Step| taken.each[step as usize];
+    let on_sockets = taken.empty + (taken.filled - taken.empty) * all.part as f64;
+    let missing = CONNECTIONS.saturating_sub(all.sockets * all.part);
+    let whole = on_sockets + missing as f64 * each(Step::Connection);
+    let [on_sockets, whole] = [on_sockets, whole].map(|bytes| rounded(mib(bytes) / 1024.0));
+    report.headline(
+        format!("{whole} GiB"),
+        "for ten million publishers and forty million subscriptions on two million connections"
+            .to_owned(),
+        format!("by 1/{} of them on {} sockets", all.part, all.sockets),
+    );
+    let service = each(Step::Service) - each(Step::Publisher);
+    for (measure, unit, measured, must, stretch) in [
+        (
+            "memory for all of it, on fewer sockets",
+            " GiB",
+            on_sockets,
+            16.0,
+            12.0,
+        ),
+        (
+            "the same with two million connections",
+            " GiB",
+            whole,
+            16.0,
+            12.0,
+        ),
+        (
+            "of a subscription",
+            " B",
+            each(Step::Subscription),
+            280.0,
+            200.0,
+        ),
+        (
+            "of a publisher beyond its text",
+            " B",
+            each(Step::Publisher),
+            280.0,
+            200.0,
+        ),
+        ("of a service", " B", service, 600.0, 400.0),
+        (
+            "of an idle connection",
+            " B",
+            each(Step::Connection),
+            540.0,
+            400.0,
+        ),
+    ] {
+        at_most(report, measure, unit, Some(measured), must, stretch);
+    }
+}
+
+/// Holds what the server says of its memory, and the most that it ever had, against what it has.
+fn tell_kinds(target: &Target, report: &mut Report) -> io::Result<()> {
+    let resident = (target.resident_kib().unwrap_or_default() << 10) as f64;
+    let mut told = 0.0;
+    for (kind, _) in Stats::default().memory() {
+        let bytes = target.metric(&format!("rollcall_memory_bytes{{kind=\"{kind}\"}}"))? as f64;
+        report.row(KINDS, json!({"kind": kind, "mib": mib(bytes)}));
+        told += bytes;
+    }
+    let apart = rounded((told / resident - 1.0).abs() * 100.0);
     at_most(
         report,
-        "of a subscription",
-        " B",
-        subscription,
-        280.0,
-        200.0,
+        "all kinds together, apart from resident memory by",
+        " %",
+        Some(apart),
+        10.0,
+        5.0,
     );
-    let publisher = each(report, Kind::Publisher);
-    let measure = "of a publisher beyond its text";
-    at_most(report, measure, " B", publisher, 280.0, 200.0);
-    let service = each(report, Kind::Service).zip(publisher);
-    let service = service.map(|(service, publisher)| service - publisher);
-    at_most(report, "of a service", " B", service, 600.0, 400.0);
-    let time = by_empty(report, CHANGE);
-    let measure = "change until 1,000 have it, against an empty server";
-    at_most(report, measure, "x", time, 1.2, 1.05);
-    let rate = by_empty(report, REGISTRATIONS);
-    let measure = "registrations/s, against an empty server";
-    at_least(report, measure, "x", rate, 0.8, 0.95);
-    let measure = "ready after a kill with all publishers, reckoned for two cores";
-    at_most(report, measure, " s", Some(rounded(ready_s)), 10.0, 5.0);
+    let peak = target
+        .id()
+        .map(|id| rounded((process::peak_kib(id) << 10) as f64 / resident));
+    at_most(
+        report,
+        "the most memory while it grew, against that at rest",
+        "x",
+        peak,
+        1.25,
+        1.1,
+    );
+    Ok(())
+}
+
+/// Changes and registrations of others, by turns with those of an empty server; gives the loaded one back.
+fn serve(
+    both: Vec<Target>,
+    all: &mut Population,
+    rounds: usize,
+    report: &mut Report,
+) -> io::Result<Target> {
+    all.ping()?;
+    let load = Load {
+        subscribers: SUBSCRIBERS,
+        payload: 1 << 10,
+        length: Length::usual(SUBSCRIBERS),
+    };
+    let stages = fanout::turns(both, load, rounds)?;
+    stages
+        .iter()
+        .filter_map(fanout::Stage::problem)
+        .for_each(|it| report.problem(it));
+    let times = [0, 1].map(|stage| {
+        stages[stage]
+            .rounds
+            .iter()
+            .map(fanout::Round::p50_ms)
+            .collect()
+    });
+    let time = tell("change until 1,000 have it, ms", times, report);
+    at_most(
+        report,
+        "change until 1,000 have it, against an empty server",
+        "x",
+        Some(time),
+        1.2,
+        1.05,
+    );
+
+    all.ping()?;
+    let both = stages.into_iter().map(|stage| stage.target).collect();
+    let options = Publish {
+        connections: 64,
+        outstanding: Vec::new(),
+        payload: publish::TEXT_BYTES,
+        round_ms: 200,
+        subscriber: false,
+        spread: false,
+    };
+    let mut stages = publish::turns(both, &options, 32, rounds)?;
+    stages
+        .iter()
+        .filter_map(publish::Stage::problem)
+        .for_each(|it| report.problem(it));
+    let rates = [0, 1].map(|stage| {
+        stages[stage]
+            .rounds
+            .iter()
+            .map(publish::Round::per_second)
+            .collect()
+    });
+    let rate = tell("registrations/s", rates, report);
+    at_least(
+        report,
+        "registrations/s, against an empty server",
+        "x",
+        Some(rate),
+        0.8,
+        0.95,
+    );
+    Ok(stages.swap_remove(0).target)
+}
+
+/// Adds a row for the rounds of both, and gives the median of their ratios.
+fn tell(what: &str, [loaded, empty]: [Vec<f64>; 2], report: &mut Report) -> f64 {
+    let ratios = loaded.iter().zip(&empty).map(|(one, other)| one / other);
+    let by_empty = rounded(median(ratios));
+    let [loaded, empty] = [loaded, empty].map(|rounds| rounded(median(rounds)));
+    report.row(
+        SERVING,
+        json!({"what": what, "loaded": loaded, "empty": empty, "by_empty": by_empty}),
+    );
+    by_empty
+}
+
+fn mib(bytes: f64) -> f64 {
+    rounded(bytes / f64::from(1 << 20))
 }

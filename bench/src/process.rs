@@ -71,6 +71,11 @@ pub(crate) fn resident_kib(pid: u32) -> u64 {
     field(&format!("/proc/{pid}/status"), "VmRSS:")
 }
 
+/// The most that it ever was.
+pub(crate) fn peak_kib(pid: u32) -> u64 {
+    field(&format!("/proc/{pid}/status"), "VmHWM:")
+}
+
 /// Kernel memory of the whole host, in KiB: slab objects, which sockets are made of.
 pub(crate) fn kernel_slab_kib() -> u64 {
     field("/proc/meminfo", "Slab:")

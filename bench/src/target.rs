@@ -25,6 +25,8 @@ pub(crate) use start::Start;
 
 /// How long a server may take to say that it listens.
 const START_MAX: Duration = Duration::from_secs(30);
+/// What clients may register: all of `box`, which is more than a node allows by itself on a host that just has room for it.
+const REGISTERED_BYTES_MAX: u64 = 14 << 30;
 /// Bytes of an answer that are read at a time.
 const ANSWER_PIECE: usize = 64 << 10;
 
@@ -543,6 +545,10 @@ fn without_nacos(mut command: Command) -> Command {
 fn rollcall(binary: &Path, cores: usize, data: &TempDir) -> Command {
     let mut command = Command::new(binary);
     command.args(["--cores", &cores.to_string()]);
+    command.env(
+        "ROLLCALL__SESSION__PUBLISHED_BYTES_MAX",
+        REGISTERED_BYTES_MAX.to_string(),
+    );
     for port in ["--listen", "--session-http", "--meta-http", "--data-http"] {
         command.args([port, "127.0.0.1:0"]);
     }

@@ -95,6 +95,21 @@ fn registrations_are_answered_one_at_a_time_and_pipelined() {
 }
 
 #[test]
+fn a_full_server_tells_what_its_memory_is_for_and_loses_nobody_by_a_kill() {
+    let result = result(&["box", "--part", "2000", "--rest-ms", "10", "--rounds", "1"]);
+
+    let tables = &result["results"];
+    let kinds = tables["box: memory by kind, as the server tells it"]
+        .as_array()
+        .expect("rows");
+    assert!(
+        kinds.iter().all(|row| row["mib"].as_f64() > Some(0.0)),
+        "{kinds:?}"
+    );
+    assert!(tables["box: killed, and started again"][0]["publishers"].as_u64() >= Some(5_000));
+}
+
+#[test]
 fn a_burst_is_answered_without_a_refusal() {
     let rows = run(&[
         "burst",
@@ -453,10 +468,9 @@ fn binary() -> &'static PathBuf {
             .args([
                 "build",
                 "--quiet",
-                "--package",
-                "rollcall",
-                "--bin",
-                "rollcall",
+                "--workspace",
+                "--bins",
+                "--examples",
                 "--profile",
                 name,
                 "--target-dir",

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use crate::clients::first_frame;
 use crate::fanout::{Load, Round};
-use crate::meter::{self, Meter, Window};
+use crate::meter::{Meter, Window};
 use crate::report::{Report, median, ms, rounded};
 use crate::target::Target;
 use crate::wire;
@@ -129,7 +129,7 @@ impl Programs {
         Ok(())
     }
 
-    /// Tells both, and how they compare.
+    /// Tells both, and how they compare. Where the programs set the pace, that is the result and no doubt.
     pub(super) fn tell(&self, raw: &[&Round], title: &str, report: &mut Report) {
         let pairs = self.rounds.iter().zip(raw);
         let ratios = pairs.map(|((p50_ms, _), raw)| p50_ms / raw.p50_ms());
@@ -145,6 +145,5 @@ impl Programs {
                 "client_busy": rounded(median(windows.iter().map(Window::client_busy))),
             }),
         );
-        meter::judge("programs", &self.target.name, &windows, report);
     }
 }
