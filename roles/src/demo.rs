@@ -226,8 +226,6 @@ and in another shell:
     dig @{first} -p 9653 {service}.rollcall SRV
     rollcall status --http {first}:9615
 
-To look at it in a browser: http://{first}:9603/console
-
 A client of SOFARegistry connects to {first}:9603, one of Nacos to {first}:8848.
 
 ",

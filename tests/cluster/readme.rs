@@ -41,7 +41,7 @@ impl Desk {
         // What cargo would build first is there.
         let typed = typed
             .replace("cargo run -p rollcall-client --example ", "")
-            .replace("cargo run --release -- ", "rollcall ")
+            .replace("cargo run --profile quick -- ", "rollcall ")
             .replace("cargo run --release", "rollcall");
         let path = std::env::var("PATH").unwrap_or_default();
         let here = self.0.path();
@@ -84,7 +84,7 @@ fn the_first_five_minutes_go_as_they_are_written() {
     let _network = or_skip!(Network::of(0));
     let desk = Desk::new(&example);
 
-    let mut demo = desk.begin("cargo run --release -- demo");
+    let mut demo = desk.begin("cargo run --profile quick -- demo");
     until(&mut demo, "consumers see");
     end(demo);
 
