@@ -265,10 +265,16 @@ impl Pushes {
     pub(super) fn set_stopped(&mut self, stopped: bool) {
         let resumes = self.stopped && !stopped;
         self.stopped = stopped;
-        if resumes {
-            let places: Vec<_> = self.groups.iter().map(|(place, _)| place).collect();
-            let groups = places.into_iter().map(GroupIndex::of);
-            groups.for_each(|group| self.enqueue(group));
+        if !resumes {
+            return;
+        }
+        for place in 0..self.topics.capacity() {
+            if let Some(topic) = self.topics.get_mut(place)
+                && std::mem::take(&mut topic.has_withheld)
+            {
+                topic.begin_fanout();
+                self.call(TopicIndex::of(place));
+            }
         }
     }
 

@@ -38,6 +38,7 @@ impl Pushes {
         };
         if self.stopped {
             stats.pushes_withheld += 1;
+            topic.has_withheld = true;
             return Looked::Done;
         }
         if topic.body.is_none() {

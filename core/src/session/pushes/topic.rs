@@ -51,6 +51,8 @@ pub(super) struct Topic {
     pub(super) fanout_is_next: bool,
     /// Nothing can be pushed before the body is here again, which was asked for.
     pub(super) wants_body: bool,
+    /// A push was due while pushing was stopped.
+    pub(super) has_withheld: bool,
     /// Its place on the agenda.
     pub(super) link: Link<TopicIndex>,
 }
@@ -76,6 +78,7 @@ impl Topic {
             remaining: 0,
             fanout_is_next: false,
             wants_body: false,
+            has_withheld: false,
             link: Link::default(),
         }
     }

@@ -111,6 +111,27 @@ fn while_pushing_is_stopped_nothing_is_pushed_and_afterwards_the_newest() {
 }
 
 #[test]
+fn when_pushing_goes_on_nobody_is_looked_at_whose_service_has_not_changed() {
+    let mut node = Node::new(1);
+    let client = node.open(0);
+    for service in ["changes", "stays", "stays too"] {
+        node.subscribe(client, service, service);
+    }
+    node.settle();
+    stop_pushes(&mut node, true, 1);
+    node.publish(client, "changes", 1, "one");
+
+    let go_on = MetaCommand::Turn {
+        switch: Switch::StopPush,
+        on: false,
+        version: 2,
+    };
+    node.tell(0, Event::Meta(go_on));
+
+    assert_eq!(node.stats().queue_behind, 1);
+}
+
+#[test]
 fn a_blacklisted_publisher_is_dropped_and_what_it_registers_counts_for_nothing() {
     let mut node = Node::new(2);
     let client = node.open_from(0, "10.1.1.1:7");
