@@ -52,6 +52,9 @@ pub enum Command {
         /// Print it as JSON
         #[arg(long)]
         json: bool,
+        /// Wait until nothing is wrong and all slots have their copies, so that the next node may be stopped; ends with 1 if that takes longer
+        #[arg(long, value_name = "SECONDS")]
+        wait: Option<u64>,
         /// As which node
         #[command(flatten)]
         door: DoorArgs,

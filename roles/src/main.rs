@@ -3,6 +3,7 @@
 
 use std::io::{ErrorKind, Write};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::{CommandFactory, Parser};
 use rollcall::args::{
@@ -58,17 +59,11 @@ fn run() -> Result<(), Error> {
                 _ => Ok(()),
             }
         }
-        Command::Status { door, json } => {
-            let status = status::ask(&open(args.flags, door)?)?;
-            match json {
-                true => print(&format!("{}\n", status.json()))?,
-                false => print(&status.to_string())?,
-            }
-            match status.faults() {
-                faults if faults.is_empty() => Ok(()),
-                faults => Err(Error::Unwell(faults)),
-            }
-        }
+        Command::Status { door, json, wait } => show_status(
+            &open(args.flags, door)?,
+            json,
+            wait.map(Duration::from_secs),
+        ),
         Command::Top { once, door } => top::show(open(args.flags, door)?, once, print),
         Command::Drain { node, cancel, door } => {
             let door = open(args.flags, door)?;
@@ -99,6 +94,21 @@ fn run() -> Result<(), Error> {
         Command::Demo { nodes } => demo::show(load(args.flags)?.node.bind, nodes, print),
         Command::Completions { shell } => print(&completion::script(shell).map_err(Error::Output)?),
         Command::Man => print(&manual()?),
+    }
+}
+
+fn show_status(door: &Door, json: bool, patience: Option<Duration>) -> Result<(), Error> {
+    let status = match patience {
+        Some(patience) => door.await_rest(patience, |why| complain(&format!("waiting: {why}")))?,
+        None => status::ask(door)?,
+    };
+    match json {
+        true => print(&format!("{}\n", status.json()))?,
+        false => print(&status.to_string())?,
+    }
+    match patience.map_or_else(|| status.faults(), |_| status.unrest()) {
+        faults if faults.is_empty() => Ok(()),
+        faults => Err(Error::Unwell(faults)),
     }
 }
 

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rollcall_core::access::Power;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::door::Door;
-use crate::status::{self, StatusError};
+use crate::status::{self, Status, StatusError};
 
 /// Where a node tells and takes what operators have set.
 const BACKUP: &str = "/api/operators";
@@ -50,6 +50,32 @@ impl Door {
         tell(&format!(
             "{node} keeps nothing any more: it can be stopped for good"
         ))
+    }
+
+    /// The status of the cluster once that is at rest, or as it is when patience ends. Tells what is waited for, whenever that changes; a node
+    /// that does not answer yet is among that.
+    pub fn await_rest(
+        &self,
+        patience: Duration,
+        tell: impl Fn(&str),
+    ) -> Result<Status, StatusError> {
+        let (began, mut told) = (Instant::now(), String::new());
+        loop {
+            let status = status::ask(self);
+            let awaited = match &status {
+                Ok(status) => status.unrest().join("; "),
+                Err(StatusError::Unreached(at, error)) => format!("{at}: {error}"),
+                Err(_) => return status,
+            };
+            if awaited.is_empty() || began.elapsed() >= patience {
+                return status;
+            }
+            if awaited != told {
+                tell(&awaited);
+            }
+            told = awaited;
+            thread::sleep(LOOK_EVERY);
+        }
     }
 
     /// Has a node that was drained take part again.

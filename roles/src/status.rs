@@ -164,9 +164,34 @@ impl Status {
         faults.extend(silent.map(|node| format!("node {} does not answer", node.name)));
         faults
     }
-}
 
-impl Status {
+    /// What speaks against stopping a node: what is wrong, and what the cluster is still at.
+    pub fn unrest(&self) -> Vec<String> {
+        let mut unrest = self.faults();
+        // The table of slots hears of a node a moment after the list of nodes.
+        let is_bare = |node: &&Node| {
+            let held = node.slots.as_ref();
+            node.roles.contains("data")
+                && held.is_none_or(|held| !held.leaving && held.owned + held.copied == 0)
+        };
+        if self.cluster.is_some() && self.slots.as_ref().is_none_or(|slots| !slots.are_kept) {
+            let bare = self.nodes.iter().filter(is_bare);
+            unrest.extend(bare.map(|node| format!("node {} has no slots yet", node.name)));
+        }
+        let Some(slots) = &self.slots else {
+            return unrest;
+        };
+        let counts = [
+            (if slots.are_kept { 0 } else { slots.moving }, "moving"),
+            (slots.not_level, "being copied"),
+            (slots.incomplete, "not complete"),
+            (slots.short, "short of copies"),
+        ];
+        let some = counts.into_iter().filter(|(count, _)| *count > 0);
+        unrest.extend(some.map(|(count, what)| format!("{count} slots {what}")));
+        unrest
+    }
+
     /// What it would mean to go on from this node after most meta nodes are lost.
     pub fn of_recovery(&self) -> Result<String, StatusError> {
         let refused = |why: &str| Err(StatusError::Refused(why.to_owned()));
@@ -323,5 +348,16 @@ mod tests {
                 "node b does not answer"
             ]
         );
+    }
+
+    #[test]
+    fn slots_that_lack_copies_are_no_fault_but_are_waited_for_unlike_moves_that_are_paused() {
+        let told = r#"{"cluster":"prod","inStep":true,"troubles":[],"nodes":[],
+            "slots":{"count":16384,"moving":5,"incomplete":0,"notLevel":0,"short":7,"areKept":true}}"#;
+
+        let status: Status = serde_json::from_str(told).expect("as a node tells it");
+
+        assert!(status.faults().is_empty());
+        assert_eq!(status.unrest(), ["7 slots short of copies"]);
     }
 }

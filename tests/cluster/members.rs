@@ -163,6 +163,26 @@ fn a_killed_leader_is_followed_by_another_and_commands_go_on() {
 }
 
 #[test]
+fn who_waits_for_a_restarted_node_goes_on_when_that_has_all_its_slots_again() {
+    let cluster = Cluster::new();
+    let mut nodes = start(&cluster);
+    nodes[2].kill();
+    let impatient = status(&nodes[0], &["--wait", "1"]);
+
+    nodes[2].restart();
+    let patient = status(&nodes[2], &["--wait", "300", "--json"]);
+
+    assert_eq!(impatient.status.code(), Some(1), "{impatient:?}");
+    assert!(patient.status.success(), "{patient:?}");
+    let told: Json = serde_json::from_slice(&patient.stdout).expect("JSON");
+    for node in 0..3 {
+        let held = ["owned", "copied"].map(|how| told["nodes"][node]["slots"][how].as_u64());
+        let held: Option<u64> = held.into_iter().sum();
+        assert_eq!(held, Some(16_384), "{told}");
+    }
+}
+
+#[test]
 fn what_operators_set_is_there_after_all_nodes_were_killed_and_a_stopping_node_is_listed_no_more() {
     let cluster = Cluster::new();
     let mut nodes = start(&cluster);
