@@ -1,6 +1,6 @@
 //! One registration on several connections: whoever lives is listed, in whatever order the node accepted them.
 
-use rollcall_tests::program::signal;
+use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::{
     Client, Published, RawClient, Registration, Relay, Rollcall, Text, eventually,
 };
@@ -67,7 +67,7 @@ on_one_and_two_cores! {
             all_listed(&node, &services);
 
             // Connections queue up at a node that accepts none; the one that lives came last, and may be accepted first.
-            signal(node.pid(), "STOP");
+            freeze(node.pid());
             for _ in 0..3 {
                 relay.cut_clients();
                 eventually("the client is at the relay again", || relay.ways() > 0);

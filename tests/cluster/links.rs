@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use rollcall_tests::program::signal;
+use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::{Certificates, Cluster, Rollcall, eventually, http};
 use serde_json::Value as Json;
 
@@ -99,7 +99,7 @@ fn a_frozen_node_is_missed_and_found_again_and_misses_nobody_for_its_own_standst
     let cluster = Cluster::new();
     let nodes = all(&cluster);
 
-    signal(nodes[2].pid(), "STOP");
+    freeze(nodes[2].pid());
     for node in &nodes[..2] {
         eventually("the frozen node is missed", || links(node).len() == 2);
         eventually("its log says so", || {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
-use rollcall_tests::program::{binary, signal};
+use rollcall_tests::program::{binary, freeze, signal};
 use rollcall_tests::{Cluster, Options, Registration, Rollcall, Text, eventually, http};
 use serde_json::Value as Json;
 
@@ -251,7 +251,7 @@ fn a_frozen_leader_finds_another_when_it_wakes_and_is_a_member_again() {
     let frozen = leader(&nodes);
     let others: Vec<_> = (0..3).filter(|node| *node != frozen).collect();
 
-    signal(nodes[frozen].pid(), "STOP");
+    freeze(nodes[frozen].pid());
     nodes[others[0]].put_config("kept", 1, "meanwhile");
     eventually("the frozen node is listed no more", || {
         servers(&nodes[others[1]]).len() == 2

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use rollcall_tests::program::{free_port, signal};
+use rollcall_tests::program::{free_port, freeze, signal};
 use rollcall_tests::{Client, Cluster, Network, Published, Rollcall};
 
 use crate::truth::settled;
@@ -54,7 +54,7 @@ fn calls_never_want_for_an_address_while_nodes_are_killed_frozen_and_unplugged()
     }
     let clients = |node: &usize| nodes[*node].addresses.connections("").len();
     let busiest = (0..3).max_by_key(clients).expect("there are three");
-    signal(nodes[busiest].pid(), "STOP");
+    freeze(nodes[busiest].pid());
     is_served(&mut consumer);
     signal(nodes[busiest].pid(), "CONT");
     settled(&nodes);

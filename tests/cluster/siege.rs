@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use rollcall_tests::program::signal;
+use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::workload::{Crowd, Workload};
 use rollcall_tests::{Cluster, Published, Random, Rollcall};
 
@@ -69,7 +69,7 @@ fn strike(node: &mut Rollcall, kind: u64, workload: &Workload, random: &mut Rand
             node.restart();
         }
         1 => {
-            signal(node.pid(), "STOP");
+            freeze(node.pid());
             workload.goes_on_for(Duration::from_millis(random.below(FROZEN_MS_MAX)));
             signal(node.pid(), "CONT");
         }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use rollcall_tests::program::signal;
+use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::{Options, RawClient, Registration, Rollcall, Text, eventually};
 
 use crate::idle::Heartbeats;
@@ -12,7 +12,7 @@ const PAUSE: Duration = Duration::from_secs(5);
 
 /// Stops a node, and lets it go on after the pause.
 fn pause(node: &Rollcall, meanwhile: impl FnOnce()) {
-    signal(node.pid(), "STOP");
+    freeze(node.pid());
     let over = Instant::now() + PAUSE;
     meanwhile();
     while Instant::now() < over {

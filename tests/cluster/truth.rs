@@ -2,7 +2,7 @@
 
 use std::net::TcpStream;
 
-use rollcall_tests::program::signal;
+use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::raw::RawClient;
 use rollcall_tests::{Cluster, Rollcall, eventually, http};
 
@@ -126,7 +126,7 @@ fn a_node_that_stood_still_keeps_its_clients_and_shows_what_it_missed() {
     let mut watching = subscribers(&nodes);
     all_see(&mut watching, &["first", "second"]);
 
-    signal(nodes[2].pid(), "STOP");
+    freeze(nodes[2].pid());
     let served = |node: &Rollcall| http::get(node.addresses.session, "/api/servers/query").body;
     let frozen = nodes[2].addresses.bolt.to_string();
     eventually("it is missed", || !served(&nodes[0]).contains(&frozen));

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use crate::PATIENCE;
 use crate::drivers::Published;
 use crate::messages::{Zones, sorted_strings};
-use crate::program::{Rollcall, signal};
+use crate::program::{Rollcall, freeze, signal};
 use crate::text::Text;
 
 /// One line of a driver.
@@ -310,7 +310,7 @@ impl Client {
 
     /// Stops the process where it is; its connection stays open and silent.
     pub fn freeze(&self) {
-        signal(self.process.id(), "STOP");
+        freeze(self.process.id());
     }
 
     /// Lets a frozen process go on.

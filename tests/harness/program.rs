@@ -16,7 +16,7 @@ use tempfile::TempDir;
 
 use crate::network::Host;
 use crate::raw::RawClient;
-use crate::{PATIENCE, http};
+use crate::{PATIENCE, eventually, http};
 
 /// Where a node listens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -495,6 +495,18 @@ pub fn signal(pid: u32, name: &str) {
         .status()
         .expect("every host has a shell");
     assert!(status.success(), "kill -{name} {pid}: {status}");
+}
+
+/// Has a process stand still until it gets `CONT`. One thread takes the signal when it has a CPU, and the others work on until then.
+pub fn freeze(pid: u32) {
+    signal(pid, "STOP");
+    eventually("all its threads stand still", || {
+        let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("it is there");
+        threads.flatten().all(|thread| {
+            let status = std::fs::read_to_string(thread.path().join("status"));
+            status.is_ok_and(|status| status.contains("(stopped)"))
+        })
+    });
 }
 
 /// The binary under test: `ROLLCALL_BINARY`, or what cargo builds with the profile of this test.
