@@ -397,8 +397,8 @@ impl Data {
         }
     }
 
-    /// Gives the datum its next version, and has it told.
-    fn mark_changed(&mut self, now: Now, data_info_id: &DataInfoId) -> DatumVersion {
+    /// A version for the datum, above all that this shard has given or heard of.
+    fn next_version(&mut self, now: Now, data_info_id: &DataInfoId) -> DatumVersion {
         let renew_at = self.journal.renew_at();
         let version = match self.counter_of(data_info_id) {
             Some(counter) => self.versions.next_of(counter, now, renew_at),
@@ -407,6 +407,12 @@ impl Data {
         if self.versions.is_at(now, renew_at) {
             self.journal.reserve(self.versions.reserve(now));
         }
+        version
+    }
+
+    /// Gives the datum its next version, and has it told.
+    fn mark_changed(&mut self, now: Now, data_info_id: &DataInfoId) -> DatumVersion {
+        let version = self.next_version(now, data_info_id);
         self.stats.datum_versions += 1;
         let found = self.datums.find_mut(data_info_id);
         let (place, datum) = found.expect("the caller has just changed it");

@@ -174,6 +174,30 @@ fn nodes_that_were_all_killed_show_nobody_less_in_whatever_order_they_are_back()
     }
 }
 
+/// A node that is back is sent copies of the very versions that it had: of services in which nothing happens.
+#[test]
+fn what_a_node_was_given_twice_is_there_after_all_were_killed() {
+    let cluster = Cluster::new();
+    let mut nodes = start(&cluster);
+    let quiet = publisher(&nodes[0], "quiet");
+    nodes[2].kill();
+    nodes[2].restart();
+    settled(&nodes);
+    drop(nodes.remove(1));
+    settled(&nodes);
+    all_see(&mut subscribers(&nodes), &["quiet"]);
+
+    nodes.iter_mut().for_each(Rollcall::kill);
+    drop(quiet);
+    std::thread::scope(|scope| {
+        for node in &mut nodes {
+            scope.spawn(|| node.restart());
+        }
+    });
+
+    all_see(&mut subscribers(&nodes), &["quiet"]);
+}
+
 #[test]
 fn nodes_that_have_one_role_each_show_one_truth() {
     let cluster = Cluster::new();

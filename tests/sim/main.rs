@@ -291,6 +291,16 @@ fn a_node_that_is_taken_for_gone_speaks_for_nobody() {
     nodes_hold(&[40_010_818]);
 }
 
+#[test]
+fn a_copy_that_begins_anew_is_in_the_journal() {
+    nodes_hold(&[1]);
+}
+
+#[test]
+fn what_an_owner_takes_from_the_lists_of_sessions_is_in_the_journal() {
+    nodes_hold(&[184, 914]);
+}
+
 /// Each sixteenth world has a second data center.
 #[test]
 fn another_data_center_sees_what_is_seen_here_and_never_less() {
@@ -315,7 +325,7 @@ fn slots_change_hands_and_nobody_notices() {
 }
 
 /// Worlds in which a rule was missed that few others need.
-const FINDERS: [u64; 9] = [23, 48, 143, 197, 393, 773, 916, 1_765, 11];
+const FINDERS: [u64; 12] = [23, 48, 11, 97, 104, 149, 197, 295, 393, 566, 773, 1_027];
 
 /// Asserts that worlds whose slots change hands come wrong without this rule.
 fn is_needed(rule: Omitted) {

@@ -56,5 +56,9 @@ pub(crate) fn run_with(seed: u64, omitted: Option<Omitted>, tables: Seed) -> Res
         world.tick(TICK * 2)?;
     }
     world.check_quiet()?;
+    for node in 0..world.processes.len() {
+        world.kill(node);
+    }
+    world.verdict()?;
     Ok(world.trace)
 }

@@ -113,13 +113,13 @@ impl DatumStore {
         &mut self.datums[place].1
     }
 
-    pub(super) fn remove(&mut self, id: &DataInfoId) {
-        if let Some(place) = self.places.remove(id) {
-            self.datums.remove(place);
-            if let Some(by_slot) = &mut self.by_slot {
-                by_slot.remove(id);
-            }
+    pub(super) fn remove(&mut self, id: &DataInfoId) -> Option<Datum> {
+        let place = self.places.remove(id)?;
+        if let Some(by_slot) = &mut self.by_slot {
+            by_slot.remove(id);
         }
+        let (_, datum) = self.datums.remove(place);
+        Some(datum)
     }
 
     pub(super) fn len(&self) -> usize {

@@ -30,7 +30,7 @@ mod trouble;
 
 use crate::limits;
 use crate::machine::{Instant, Now};
-use crate::names::DataInfoId;
+use crate::names::{DataInfoId, RegisterId};
 use crate::publisher::Publisher;
 use crate::version::{DatumVersion, Reservation, VersionClock};
 
@@ -234,12 +234,30 @@ impl Journal {
         removed: &Publisher,
         version: DatumVersion,
     ) {
-        if self.is_off() {
-            return;
+        self.discount(data_info_id, removed);
+        self.gone(data_info_id, &removed.register_id, version);
+    }
+
+    /// A publisher is not among the datums any more; nothing is written of that.
+    pub(super) fn discount(&mut self, data_info_id: &DataInfoId, publisher: &Publisher) {
+        if !self.is_off() {
+            self.accounts.remove(data_info_id, publisher);
         }
-        self.accounts.remove(data_info_id, removed);
-        let entry = Entry::removed(data_info_id, &removed.register_id, version);
-        self.append(&entry, version);
+    }
+
+    /// A publisher that was discounted is not in this version.
+    pub(super) fn gone(
+        &mut self,
+        data_info_id: &DataInfoId,
+        register_id: &RegisterId,
+        version: DatumVersion,
+    ) {
+        self.append(&Entry::removed(data_info_id, register_id, version), version);
+    }
+
+    /// Nothing counts that was written of a service so far. That is not to say that it is empty: other nodes have it.
+    pub(super) fn forgotten(&mut self, data_info_id: &DataInfoId) {
+        self.renewed(data_info_id, DatumVersion::NOTHING_KNOWN);
     }
 
     /// A datum has a new version and the publishers it had.

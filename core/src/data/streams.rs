@@ -1,5 +1,7 @@
 //! What an owner sends to those who copy its slots, and what they make of it.
 
+use std::collections::BTreeMap;
+
 use crate::copy::{CopiedRegistration, Lost, Position, Step, ToReplica};
 use crate::limits;
 use crate::machine::{Instant, Now};
@@ -9,7 +11,7 @@ use crate::slots::{Counter, Epoch, Slot};
 
 use super::copied::{Copied, Received};
 use super::ownership::{Ownership, Stream};
-use super::{Data, Effect};
+use super::{Data, Datum, Effect};
 
 impl Data {
     /// Sends what became different in this turn to all who copy it, and then the copies whose turn it is.
@@ -166,7 +168,7 @@ impl Data {
     /// The registrations of which there is something: a claim, or that one was removed.
     fn register_ids_of(&self, data_info_id: &DataInfoId) -> Vec<RegisterId> {
         let datum = self.datums.get(data_info_id);
-        let mut ids = datum.map_or_else(Vec::new, super::Datum::register_ids);
+        let mut ids = datum.map_or_else(Vec::new, Datum::register_ids);
         ids.extend(self.tombstones.of(data_info_id).cloned());
         ids.sort_unstable();
         ids.dedup();
@@ -181,7 +183,7 @@ impl Data {
             register_id,
         });
         Step {
-            version: datum.map_or(super::DatumVersion::NOTHING_KNOWN, super::Datum::version),
+            version: datum.map_or(super::DatumVersion::NOTHING_KNOWN, Datum::version),
             data_info_id,
             registration,
         }
@@ -254,10 +256,7 @@ impl Data {
             Received::Lost(lost) => Content::Lost(lost),
             Received::Known => progress_of(progress),
             Received::Whole(steps) => {
-                self.forget_slot(slot);
-                steps
-                    .into_iter()
-                    .for_each(|step| self.apply(now.monotonic, step));
+                self.replace_slot(now.monotonic, slot, steps);
                 progress_of(progress)
             }
             Received::Changes(steps) => {
@@ -289,23 +288,55 @@ impl Data {
 
     /// Nothing of a slot is here any more.
     pub(super) fn forget_slot(&mut self, slot: Slot) {
+        for (data_info_id, _) in self.take_slot(slot) {
+            self.journal.forgotten(&data_info_id);
+        }
+    }
+
+    /// A whole copy takes the place of what is here.
+    ///
+    /// The journal is told who came and who went, so that a write cut short loses nobody who stays. Only a service that goes back in its version,
+    /// as one may that this node owned, is forgotten first.
+    fn replace_slot(&mut self, now: Instant, slot: Slot, steps: Vec<Step>) {
+        let version_of = |step: &Step| (step.data_info_id.clone(), step.version);
+        let versions: BTreeMap<_, _> = steps.iter().map(version_of).collect();
+        let mut continued = Vec::new();
+        for (data_info_id, was) in self.take_slot(slot) {
+            match versions.get(&data_info_id) {
+                Some(&version) if version >= was.version() => continued.push((data_info_id, was)),
+                _ => self.journal.forgotten(&data_info_id),
+            }
+        }
+        steps.into_iter().for_each(|step| self.apply(now, step));
+        for (data_info_id, was) in continued {
+            let is = self.datums.get_or_insert(&data_info_id);
+            let listed = was.publishers().iter().map(|it| &it.register_id);
+            for gone in listed.filter(|id| is.find(id).is_none()) {
+                self.journal.gone(&data_info_id, gone, is.version());
+            }
+        }
+    }
+
+    /// Takes the datums of a slot out. What is written of them stays.
+    fn take_slot(&mut self, slot: Slot) -> Vec<(DataInfoId, Datum)> {
         if let Some(cluster) = &mut self.cluster {
             cluster.released.remove(&slot);
         }
+        let mut taken = Vec::new();
         for data_info_id in self.datums.of_slot(slot) {
             self.keep(&data_info_id);
-            let Some(datum) = self.datums.get(&data_info_id) else {
+            let Some(datum) = self.datums.remove(&data_info_id) else {
                 continue;
             };
-            let version = datum.version();
             self.stored.take(datum.publishers());
             self.awaited -= datum.awaiting as usize;
             datum.awaited().for_each(|it| self.room.settle(it.weight()));
             for publisher in datum.publishers().iter() {
-                self.journal.removed(&data_info_id, publisher, version);
+                self.journal.discount(&data_info_id, publisher);
             }
-            self.datums.remove(&data_info_id);
+            taken.push((data_info_id, datum));
         }
+        taken
     }
 
     /// Makes the copy what the owner has.

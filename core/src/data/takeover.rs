@@ -328,7 +328,7 @@ impl Data {
         let outdated = outdated.filter(|it| !listed.contains(&it.register_id));
         let outdated: Vec<_> = outdated.map(|it| it.register_id.clone()).collect();
         for register_id in outdated.into_iter().filter(|_| had < version) {
-            self.claim(now, &data_info_id, register_id, version, |claims| {
+            self.claim(now, &data_info_id, register_id, |claims| {
                 claims.retain(|claim| is_alive(claim.publisher.holder));
             });
         }
@@ -345,7 +345,7 @@ impl Data {
                 false => publisher,
             };
             let register_id = publisher.register_id.clone();
-            self.claim(now, &data_info_id, register_id, version, |claims| {
+            self.claim(now, &data_info_id, register_id, |claims| {
                 let is_its = |it: &CopiedClaim| {
                     let holder = it.publisher.holder;
                     holder.is_of_same_session(publisher.holder)
@@ -372,7 +372,6 @@ impl Data {
         now: Now,
         data_info_id: &DataInfoId,
         register_id: RegisterId,
-        version: DatumVersion,
         change: impl FnOnce(&mut Vec<CopiedClaim>),
     ) {
         let datum = self.datums.get_or_insert(data_info_id);
@@ -385,7 +384,8 @@ impl Data {
         };
         let step = Step {
             data_info_id: data_info_id.clone(),
-            version: version.max(datum.version()),
+            // In the journal it must stand above what sessions have declared meanwhile.
+            version: self.next_version(now, data_info_id),
             registration: Some(registration),
         };
         self.apply(now.monotonic, step);

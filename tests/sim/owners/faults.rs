@@ -6,7 +6,6 @@ use std::time::Duration;
 use rollcall_core::machine::Instant;
 
 use super::clients::Subscriber;
-use super::journals::Journal;
 use super::nodes::{SERVICES, World, id_of, index_of, publisher};
 use super::processes::{CORES, Process};
 use super::rules::Versions;
@@ -127,11 +126,7 @@ impl World {
         self.tell(|| format!("n{} ends", node + 1));
         self.crashes += 1;
         self.seen_to_go = None;
-        let ended = self.processes[node].take();
-        self.journals[node] = ended.map(|process| {
-            let shards = process.machines.iter().map(|machines| &machines.data);
-            Journal::of(shards, &self.ids)
-        });
+        self.journals[node] = self.kill(node);
         let noticed = self.later(1_500);
         let back = now + Duration::from_millis(100 + self.random.below(6_000));
         self.missing.insert(node, noticed);

@@ -1,49 +1,116 @@
-//! What a killed process has on its disk: all that it held, as nothing is told before it is written.
+//! The real journal of each shard, on a disk that takes no time: a killed process comes back with what it had written.
 
-use std::sync::Arc;
-
-use rollcall_core::data::Data;
 use rollcall_core::data::journal::replay::ReplayedService;
-use rollcall_core::names::DataInfoId;
-use rollcall_core::publisher::{Holder, Order, Publisher};
+use rollcall_core::data::journal::{Former, Journal, Lane, Life, Operation};
+use rollcall_core::data::{Data, Effect, Event};
+use rollcall_core::limits;
+use rollcall_core::machine::{Instant, Machine, Now};
+use rollcall_core::names::CoreId;
 use rollcall_core::version::DatumVersion;
 
-/// One node's journal.
-pub(super) struct Journal {
-    pub(super) services: Vec<ReplayedService>,
-    pub(super) highest: DatumVersion,
+use super::meta::SLOTS;
+use super::nodes::World;
+use crate::crashes::INTERVAL;
+use crate::disk::Disk;
+
+/// What a process has left.
+#[derive(Default)]
+pub(super) struct Left {
+    shards: Vec<(Disk, Former)>,
+    services: Vec<ReplayedService>,
+    highest: Option<DatumVersion>,
 }
 
-impl Journal {
-    /// Of the shards of all cores: each service is at one of them.
-    pub(super) fn of<'a>(shards: impl Iterator<Item = &'a Data>, ids: &[DataInfoId]) -> Self {
-        let all = shards.flat_map(|data| ids.iter().map(move |id| (id, data)));
-        let services = all.filter_map(|(id, data)| {
-            let datum = data.datum(id)?;
-            let publishers = datum.publishers().iter();
-            Some(ReplayedService {
-                data_info_id: id.clone(),
-                version: datum.version(),
-                publishers: publishers.map(|it| Arc::new(replayed(it))).collect(),
-            })
-        });
-        let services: Vec<_> = services.collect();
-        let highest = services.iter().map(|service| service.version).max();
-        Self {
-            highest: highest.unwrap_or(DatumVersion::NOTHING_KNOWN),
-            services,
+/// Does what a journal asks for; gives what its shard hears of that.
+pub(super) fn perform(disk: &mut Disk, lane: Lane, operation: Operation) -> Event {
+    disk.ask(0, Instant::default(), lane, operation);
+    let done = disk.finish(0);
+    Event::Disk {
+        lane,
+        result: done.result,
+        buffer: done.buffer,
+    }
+}
+
+/// `Driver::prepare` of `roles/src`.
+fn prepare(now: Now, data: &mut Data, disk: &mut Disk) {
+    while !data.journal().is_ready() {
+        let mut out = Vec::new();
+        data.handle_timeout(now, &mut out);
+        while let Some(effect) = out.pop() {
+            if let Effect::Disk { lane, operation } = effect {
+                data.handle(now, perform(disk, lane, operation), &mut out);
+            }
         }
     }
 }
 
-/// Of a registration all but who held it outlives the process.
-fn replayed(publisher: &Publisher) -> Publisher {
-    Publisher {
-        holder: Holder::NOBODY,
-        order: Order {
-            stamp: 0,
-            ..publisher.order
-        },
-        ..publisher.clone()
+impl World {
+    /// The shard of one of so many cores, with its part of what was left.
+    pub(super) fn recover(
+        &self,
+        node: usize,
+        (core, cores): (CoreId, u16),
+        left: &mut Left,
+    ) -> (Data, Disk) {
+        let is_divided_anew = left.shards.len() != usize::from(cores);
+        let (mut disk, mut former) = match is_divided_anew {
+            true => Default::default(),
+            false => std::mem::take(&mut left.shards[core.index()]),
+        };
+        former.needs_snapshot |= is_divided_anew;
+        let life = Life {
+            durability: INTERVAL,
+            cluster: 0,
+            shard: core.0,
+            shards: cores,
+            boot_id: [1; 16],
+        };
+        let floor = left.highest.unwrap_or(DatumVersion::NOTHING_KNOWN);
+        let data = Data::new(self.tables, floor, Journal::new(life, former, floor));
+        let mut data = data.protecting(limits::PROTECT);
+        let is_here = |it: &mut ReplayedService| {
+            SLOTS.slot_of(it.data_info_id.ring_hash()).core(cores) == core
+        };
+        let services = left.services.extract_if(.., is_here).collect();
+        let now = self.now_at(node);
+        data.recover(now.monotonic, limits::RETURN_GRACE, services);
+        prepare(now, &mut data, &mut disk);
+        data.serve(now.monotonic);
+        (data, disk)
+    }
+
+    /// Ends a process and reads its disks. Where everything was written, that must be what it held.
+    pub(super) fn kill(&mut self, node: usize) -> Option<Left> {
+        let mut left = Left::default();
+        for (shard, mut machines) in (0..).zip(self.processes[node].take()?.machines) {
+            let found = machines.disk.replay(shard, self.tables, 0);
+            if machines.data.journal().pending_bytes() == 0 {
+                self.compare(node, &machines.data, &found.replayed.services);
+            }
+            left.highest = left.highest.max(Some(found.replayed.highest));
+            left.services.extend(found.replayed.services);
+            left.shards.push((machines.disk, found.former));
+        }
+        Some(left)
+    }
+
+    fn compare(&mut self, node: usize, data: &Data, replayed: &[ReplayedService]) {
+        for id in &self.ids {
+            let datum = data.datum(id);
+            let held = datum.iter().flat_map(|it| it.publishers().iter());
+            let mut held: Vec<_> = held.map(|it| (&it.register_id, &it.boxes)).collect();
+            held.sort_by_key(|(register_id, _)| *register_id);
+            let service = replayed.iter().find(|it| it.data_info_id == *id);
+            let read = service.iter().flat_map(|it| &it.publishers);
+            let read: Vec<_> = read.map(|it| (&it.register_id, &it.boxes)).collect();
+            let (had, has) = (datum.map(|it| it.version()), service.map(|it| it.version));
+            if held != read || has > had {
+                self.broken.get_or_insert(format!(
+                    "n{} held {held:?} of {id} at {had:?}, and its journal has {read:?} at {has:?}",
+                    node + 1
+                ));
+            }
+        }
     }
 }

@@ -11,7 +11,7 @@ use rollcall_core::tables::Seed;
 
 use super::clients::{Client, Publisher, Subscriber, Wire};
 use super::elsewhere::Elsewhere;
-use super::journals::Journal;
+use super::journals::Left;
 use super::library::Library;
 use super::links::{Hold, Link};
 use super::meta::Meta;
@@ -37,7 +37,7 @@ pub(super) struct World {
     pub(super) missing: BTreeMap<usize, Instant>,
     pub(super) back: BTreeMap<usize, Instant>,
     /// What those have on their disks that were killed.
-    pub(super) journals: Vec<Option<Journal>>,
+    pub(super) journals: Vec<Option<Left>>,
     /// From which core of whom, and to whom.
     pub(super) links: BTreeMap<(usize, CoreId, usize), Link>,
     pub(super) holds: Vec<Hold>,
@@ -233,6 +233,11 @@ impl World {
         if self.elsewhere.is_some() {
             self.run_elsewhere();
         }
+        self.verdict()
+    }
+
+    /// The rule that was broken, if one was.
+    pub(super) fn verdict(&mut self) -> Result<(), String> {
         let at = self.now.monotonic.0 / 1_000_000;
         let seed = self.seed;
         self.broken.take().map_or(Ok(()), |what| {

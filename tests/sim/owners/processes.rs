@@ -3,10 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use rollcall_core::data::journal;
-use rollcall_core::data::journal::replay::ReplayedService;
 use rollcall_core::data::{self, Data};
-use rollcall_core::limits;
 use rollcall_core::link::{Advertised, Roles};
 use rollcall_core::machine::{Instant, Machine};
 use rollcall_core::meta::cluster::Node;
@@ -14,13 +11,12 @@ use rollcall_core::names::{self, CoreId, Incarnation, NodeId};
 use rollcall_core::parcel::{Content, Parcel};
 use rollcall_core::session::{self, Session};
 use rollcall_core::slots::Table;
-use rollcall_core::version::DatumVersion;
 
-use super::journals::Journal;
+use super::journals::{self, Left};
 use super::members::Member;
-use super::meta::SLOTS;
 use super::nodes::{World, id_of, index_of};
 use super::omissions::Omitted;
+use crate::disk::Disk;
 
 /// Those that a process may have: it begins with one, two or three.
 pub(super) const CORES: [CoreId; 3] = [CoreId(0), CoreId(1), CoreId(2)];
@@ -41,6 +37,7 @@ pub(super) struct Process {
 pub(super) struct Machines {
     pub(super) session: Session,
     pub(super) data: Data,
+    pub(super) disk: Disk,
     pub(super) connections: u32,
 }
 
@@ -103,12 +100,13 @@ impl World {
     pub(super) fn start(&mut self, node: usize) {
         let (fresh, cores) = (self.draw(), 1 + CORES[self.random.index(CORES.len())].0);
         let incarnation = self.numbered(node, fresh);
-        let mut journal = self.journals[node].take();
-        let remembers = journal.is_some() && self.omitted != Some(Omitted::KeepersFirst);
+        let left = self.journals[node].take();
+        let remembers = left.is_some() && self.omitted != Some(Omitted::KeepersFirst);
         let roles = self.roles_of(node);
         let me = listed(id_of(node), roles, incarnation, cores, remembers);
         let consensus = self.meta.log.start(me.id);
-        let machines = (0..cores).map(|core| self.machines(&me, CoreId(core), journal.as_mut()));
+        let mut left = left.unwrap_or_default();
+        let machines = (0..cores).map(|core| self.machines(&me, CoreId(core), &mut left));
         let machines = machines.collect();
         self.tell(|| format!("n{} starts as {incarnation} with {cores} cores", node + 1));
         self.processes[node] = Some(Process {
@@ -132,26 +130,13 @@ impl World {
     }
 
     /// Those of one core, with what its part of the journal had.
-    fn machines(&self, me: &Node, core: CoreId, journal: Option<&mut Journal>) -> Machines {
-        let (tables, now) = (self.tables, self.now.monotonic);
-        let floor = journal
-            .as_ref()
-            .map_or(DatumVersion::NOTHING_KNOWN, |journal| journal.highest);
-        let data = Data::new(tables, floor, journal::Journal::off());
-        let mut data = data.protecting(limits::PROTECT);
-        if let Some(journal) = journal {
-            let is_here = |it: &mut ReplayedService| {
-                let slot = SLOTS.slot_of(it.data_info_id.ring_hash());
-                slot.core(me.weight) == core
-            };
-            let services = journal.services.extract_if(.., is_here);
-            data.recover(now, limits::RETURN_GRACE, services.collect());
-            data.serve(now);
-        }
+    fn machines(&self, me: &Node, core: CoreId, left: &mut Left) -> Machines {
+        let (data, disk) = self.recover(index_of(me.id), (core, me.weight), left);
         let place = session::Place::alone(member(me.id, core), me.incarnation, me.weight);
         Machines {
-            session: Session::new(place, tables),
+            session: Session::new(place, self.tables),
             data,
+            disk,
             connections: 0,
         }
     }
@@ -340,7 +325,11 @@ impl World {
                 // Meta tells every node of every table.
                 data::Effect::TellTable(_) | data::Effect::FetchTable(_) => {}
                 data::Effect::Report(_) => {}
-                effect @ data::Effect::Disk { .. } => unreachable!("{effect:?}: no disk"),
+                data::Effect::Disk { lane, operation } => {
+                    let process = self.processes[node].as_mut().expect("it writes");
+                    let done = journals::perform(&mut process.at(core).disk, lane, operation);
+                    heard.push_back((core, Heard::Data(done)));
+                }
             }
         }
     }

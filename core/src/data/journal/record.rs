@@ -42,6 +42,8 @@ pub enum Entry<'a> {
         register_id: &'a RegisterId,
     },
     /// A service has this version, and the publishers that other lines give it: none, or those it had before.
+    ///
+    /// With [`DatumVersion::NOTHING_KNOWN`] the shard has forgotten it, and the lines before are void: here alone order matters.
     Empty {
         /// The version of the datum.
         version: DatumVersion,

@@ -1,9 +1,11 @@
 //! Puts records together again to what a shard held when the last of them was written.
 //!
-//! Per publisher the record of the highest version wins, so neither order nor repetition matters: segments may be read in any
-//! order, a snapshot may overlap what was written meanwhile, and records of several shards may be mixed. Those of a few services
-//! are gathered on one pile and sorted now and then: a table per service would be as many cold lines of memory as there are records, and
-//! one pile for all would be sorted outside of every cache.
+//! Per publisher the record of the highest version wins, so repetition does not matter: a snapshot may overlap what was written
+//! meanwhile, and records of several shards may be mixed. Nor does order, but where a shard in a cluster has forgotten a service: it
+//! may be given it again, at any version. A snapshot that is read behind its log, as when the manifest is lost, brings back what was forgotten.
+//!
+//! Records of a few services are gathered on one pile and sorted now and then: a table per service would be as many cold lines of memory
+//! as there are records, and one pile for all would be sorted outside of every cache.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -123,10 +125,21 @@ impl Replay {
                 }
             }
             Record::Empty { version, service } => {
-                self.place(*service, *version, names, is_mine);
+                if let Some(service) = self.place(*service, *version, names, is_mine)
+                    && *version == DatumVersion::NOTHING_KNOWN
+                {
+                    self.forget(service);
+                }
             }
             Record::Ceiling { .. } | Record::Sealed => {}
         }
+    }
+
+    fn forget(&mut self, service: usize) {
+        let (_, version) = &mut self.services[service];
+        *version = DatumVersion::NOTHING_KNOWN;
+        let fates = &mut self.piles[service / Pile::SERVICES].fates;
+        fates.retain(|fate| fate.service != service);
     }
 
     /// All that is left, in an order that depends on nothing but itself.
@@ -148,6 +161,8 @@ impl Replay {
                 services[run[0].service].publishers = publishers.collect();
             }
         }
+        services
+            .retain(|it| it.version != DatumVersion::NOTHING_KNOWN || !it.publishers.is_empty());
         services.sort_unstable_by(|one, other| one.data_info_id.cmp(&other.data_info_id));
         Replayed {
             services,
@@ -377,6 +392,31 @@ mod tests {
         shard.snapshot();
 
         assert_eq!(replayed(&shard.lines).services, shard.holds());
+    }
+
+    #[test]
+    fn a_service_that_was_forgotten_is_unknown_and_may_come_again_at_a_lower_version() {
+        let (service, other) = (samples::service(1), samples::service(2));
+        let [old, new] = [1, 2].map(|number| samples::publisher(&mut Random(1), number, 60));
+        let (high, low) = (DatumVersion::new(9), DatumVersion::new(5));
+        let entries = [
+            Entry::put(&other, &old, high),
+            Entry::put(&service, &old, high),
+            Entry::removed(&service, &new.register_id, high),
+            Entry::empty(&service, DatumVersion::NOTHING_KNOWN),
+            Entry::put(&service, &new, low),
+        ];
+        let lines = entries.map(|entry| line(&entry));
+
+        assert_eq!(
+            replayed(&lines[..4]).services,
+            replayed(&lines[..1]).services
+        );
+        assert_eq!(
+            replayed(&lines[1..]).services,
+            replayed(&lines[4..]).services
+        );
+        assert_eq!(replayed(&lines[1..]).highest, high);
     }
 
     #[test]
