@@ -2,6 +2,7 @@
 
 mod bell;
 mod cpus;
+mod dozing;
 mod mailbox;
 pub mod rt;
 
@@ -172,7 +173,7 @@ where
     let placement = cpu.map_or(Placement::Unbound, Placement::Fixed);
     let started = builder(name, placement).spawn(move || async move {
         IS_EXECUTOR.set(true);
-        let bell = Bell::new(&ringer).expect("two descriptors for a core that just got its ring");
+        let bell = Bell::new(&ringer).expect("a few descriptors for a core that just got its ring");
         main(bell).await;
     });
     started
@@ -303,6 +304,30 @@ mod tests {
         });
 
         assert_eq!(ticks.expect("an executor"), 10);
+    }
+
+    #[test]
+    fn a_core_whose_work_comes_before_it_falls_asleep_lets_timers_of_other_tasks_fire() {
+        let ringer = ringer();
+        let rung = ringer.clone();
+
+        let fired = run_control(&ringer, |mut bell| async move {
+            let fired = Rc::new(Cell::new(false));
+            let noted = Rc::clone(&fired);
+            rt::spawn(async move {
+                rt::sleep(Duration::from_millis(200)).await;
+                noted.set(true);
+            });
+            let started = Clock::monotonic();
+            while !fired.get() && Clock::monotonic().since(started) < Duration::from_secs(10) {
+                bell.pass(Clock::monotonic()).await;
+                rung.ring();
+                bell.wait(|| true).await;
+            }
+            fired.get()
+        });
+
+        assert!(fired.expect("an executor"));
     }
 
     #[test]

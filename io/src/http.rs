@@ -25,6 +25,7 @@ use glommio::timer::sleep;
 use rollcall_core::limits;
 use socket2::SockRef;
 
+use crate::executor::rt::spawn;
 use crate::listener::bind_alone;
 use crate::seldom::Seldom;
 use crate::stream::{accepting_socket, canonical, handle_of, shut_down};
@@ -290,16 +291,6 @@ impl fmt::Debug for HttpServer {
             .field("listeners", &self.listeners)
             .finish_non_exhaustive()
     }
-}
-
-/// Runs `task` on this executor, scheduled like any other.
-///
-/// Not `spawn_local`, which runs the task at once inside the caller's poll.
-fn spawn(task: impl Future<Output = ()> + 'static) {
-    let queue = glommio::executor().current_task_queue();
-    glommio::spawn_local_into(task, queue)
-        .expect("the current task queue exists while a task of it runs")
-        .detach();
 }
 
 /// Accepts until the server stops. There is one such task per listener and its pending accept is never dropped.

@@ -86,6 +86,17 @@ pub(crate) fn eventfd() -> io::Result<File> {
     owned(unsafe { libc::eventfd(0, libc::EFD_CLOEXEC) }).map(File::from)
 }
 
+/// Sets such a counter to zero, without waiting. False if it was, or the kernel cannot tell at once (before Linux 5.8).
+pub(crate) fn take_count(eventfd: BorrowedFd<'_>) -> bool {
+    let mut count = 0_u64;
+    let room = libc::iovec {
+        iov_base: (&raw mut count).cast(),
+        iov_len: size_of::<u64>(),
+    };
+    // SAFETY: the kernel writes at most the eight bytes of `count`, which lives across the call.
+    unsafe { libc::preadv2(eventfd.as_raw_fd(), &room, 1, -1, libc::RWF_NOWAIT) > 0 }
+}
+
 /// A timer that is readable when it has fired.
 pub(crate) struct TimerFd(File);
 
@@ -164,6 +175,14 @@ impl Epoll {
         // SAFETY: both descriptors are open for the length of the call, `event` lives across it.
         check(unsafe { libc::epoll_ctl(self.0.as_raw_fd(), operation, fd.as_raw_fd(), &mut event) })
             .map(drop)
+    }
+
+    /// Blocks until something is ready, for so many whole milliseconds at most. Whatever ends in a ring of this thread interrupts it.
+    pub(crate) fn wait(&self, at_most: Duration) {
+        let mut ready = libc::epoll_event { events: 0, u64: 0 };
+        let at_most_ms = libc::c_int::try_from(at_most.as_millis()).unwrap_or(libc::c_int::MAX);
+        // SAFETY: the kernel writes at most one entry into `ready`.
+        unsafe { libc::epoll_wait(self.0.as_raw_fd(), &raw mut ready, 1, at_most_ms) };
     }
 
     /// Fills `ready` from its start with what is ready right now; says how many.

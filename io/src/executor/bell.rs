@@ -3,20 +3,19 @@
 //! Both ends obey one rule, so that no wake-up is lost: who brings work makes it visible first and looks for a sleeper then; who goes to
 //! sleep says so first and looks for work then.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::fs::File;
-use std::future::poll_fn;
 use std::io::{self, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering, fence};
-use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 
+use super::dozing::Dozing;
 use super::rt;
 use crate::sys::{self, TimerFd};
 
@@ -71,65 +70,26 @@ impl Ringer {
 /// The sleeping end: belongs to the one task of an executor that works in turns.
 pub struct Bell {
     ringer: Ringer,
-    sleeper: Rc<Sleeper>,
+    /// The eventfd, as the runtime waits for it.
+    rung: rt::Readable,
+    dozing: Dozing,
+    turns: Rc<Cell<u64>>,
     /// Of the first turn since the runtime has seen the kernel.
     working_since: Option<Instant>,
     shares_cpu: bool,
 }
 
-struct Sleeper {
-    is_rung: Cell<bool>,
-    waker: RefCell<Option<Waker>>,
-    turns: Cell<u64>,
-    timer: TimerFd,
-    interval: Cell<Duration>,
-}
-
-impl Sleeper {
-    fn new() -> io::Result<Self> {
-        let timer = TimerFd::new()?;
-        timer.set(PULSE_IDLE, PULSE_IDLE)?;
-        Ok(Self {
-            is_rung: Cell::new(false),
-            waker: RefCell::new(None),
-            turns: Cell::new(0),
-            timer,
-            interval: Cell::new(PULSE_IDLE),
-        })
-    }
-
-    fn wake(&self) {
-        self.is_rung.set(true);
-        if let Some(waker) = self.waker.borrow_mut().take() {
-            waker.wake();
-        }
-    }
-
-    fn count_turn(&self) {
-        self.turns.set(self.turns.get() + 1);
-    }
-
-    fn pulse_every(&self, interval: Duration) {
-        if self.interval.replace(interval) != interval {
-            self.timer
-                .set(interval, interval)
-                .expect("a valid time for our own timer");
-        }
-    }
-}
-
 impl Bell {
     /// The bell of the executor this is called on.
     pub fn new(ringer: &Ringer) -> io::Result<Self> {
-        let sleeper = Rc::new(Sleeper::new()?);
-        rt::spawn(listen(ringer.0.eventfd.try_clone()?, Rc::clone(&sleeper)));
-        rt::spawn(pulse(
-            sleeper.timer.file().try_clone()?,
-            Rc::clone(&sleeper),
-        ));
+        let (timer, turns) = (TimerFd::new()?, Rc::default());
+        let fired = rt::Readable::new(timer.file().try_clone()?);
+        rt::spawn_unnoticed(pulse(timer, fired, Rc::clone(&turns), ringer.clone()));
         Ok(Self {
             ringer: ringer.clone(),
-            sleeper,
+            rung: rt::Readable::new(ringer.0.eventfd.try_clone()?),
+            dozing: Dozing::new(ringer)?,
+            turns,
             working_since: None,
             shares_cpu: false,
         })
@@ -148,7 +108,8 @@ impl Bell {
 
     /// Lets the other tasks of this executor run; from time to time also those that wait for the kernel. `now` is of any one clock.
     pub async fn pass(&mut self, now: Instant) {
-        self.sleeper.count_turn();
+        self.turns.update(|turns| turns + 1);
+        self.dozing.on_work(now);
         if self.shares_cpu {
             std::thread::yield_now();
         }
@@ -156,7 +117,6 @@ impl Bell {
         if now.since(since) >= RUNTIME_VISIT_INTERVAL {
             self.ringer.ring();
             self.rest().await;
-            self.working_since = None;
         } else {
             rt::yield_now().await;
         }
@@ -166,49 +126,36 @@ impl Bell {
     ///
     /// May return without work: look for it.
     pub async fn wait(&mut self, is_quiet: impl FnOnce() -> bool) {
-        self.sleeper.count_turn();
+        self.turns.update(|turns| turns + 1);
         self.ringer.0.sleeps.store(true, Ordering::SeqCst);
         fence(Ordering::SeqCst);
-        if is_quiet() {
-            self.rest().await;
-            self.working_since = None;
-        } else {
+        if !is_quiet() {
             rt::yield_now().await;
+        } else if !self.dozing.until_rung().await {
+            self.rest().await;
         }
         self.ringer.0.sleeps.store(false, Ordering::SeqCst);
     }
 
-    async fn rest(&self) {
-        poll_fn(|context| {
-            if self.sleeper.is_rung.replace(false) {
-                return Poll::Ready(());
-            }
-            self.sleeper.waker.replace(Some(context.waker().clone()));
-            Poll::Pending
-        })
-        .await;
+    /// Leaves the thread to the runtime until the bell is rung.
+    async fn rest(&mut self) {
+        self.rung.next().await;
+        self.working_since = None;
     }
 }
 
-/// Reads the eventfd through the runtime's ring, for ever.
-async fn listen(eventfd: File, sleeper: Rc<Sleeper>) {
-    let readable = rt::Readable::new(eventfd);
+/// Rings now and then, more often while the executor takes turns.
+async fn pulse(timer: TimerFd, fired: rt::Readable, turns: Rc<Cell<u64>>, ringer: Ringer) {
+    let mut interval = Duration::ZERO;
     loop {
-        readable.next().await;
-        sleeper.wake();
-    }
-}
-
-/// Wakes the executor now and then, more often while it takes turns.
-async fn pulse(timer: File, sleeper: Rc<Sleeper>) {
-    let readable = rt::Readable::new(timer);
-    let mut turns = 0;
-    loop {
-        readable.next().await;
-        // The turn that this pulse causes does not count as work.
-        let worked = sleeper.turns.get() > turns + 1;
-        turns = sleeper.turns.get();
-        sleeper.pulse_every(if worked { PULSE_BUSY } else { PULSE_IDLE });
-        sleeper.wake();
+        // The turn that a pulse causes does not count as work.
+        let worked = turns.take() > 1;
+        let next = if worked { PULSE_BUSY } else { PULSE_IDLE };
+        if std::mem::replace(&mut interval, next) != next {
+            let set = timer.set(next, next);
+            set.expect("a valid time for our own timer");
+        }
+        fired.next().await;
+        ringer.ring();
     }
 }

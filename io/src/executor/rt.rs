@@ -1,5 +1,6 @@
 //! The calls into glommio that the rest of the product needs, so that its peculiarities are met in one place.
 
+use std::cell::Cell;
 use std::fs::File;
 use std::future::{Future, poll_fn};
 use std::io::Write;
@@ -16,10 +17,29 @@ use glommio::timer::Timer;
 use crate::clock::Clock;
 use crate::sys;
 
+thread_local! {
+    static OTHERS_RAN: Cell<bool> = const { Cell::new(false) };
+}
+
 /// Runs a task on this executor, beside the caller.
 ///
 /// It is scheduled, not run inside the caller's stack as glommio's own `spawn_local` does: a borrow that the caller holds cannot meet it.
 pub fn spawn(future: impl Future<Output = ()> + 'static) {
+    // Pinned within an async block, it would take its room twice.
+    let mut future = Box::pin(future);
+    spawn_unnoticed(poll_fn(move |context| {
+        OTHERS_RAN.set(true);
+        future.as_mut().poll(context)
+    }));
+}
+
+/// Whether a task that was spawned here has run since this was asked last.
+pub(super) fn take_others_ran() -> bool {
+    OTHERS_RAN.take()
+}
+
+/// Runs a task of which [`take_others_ran`] tells nothing.
+pub(super) fn spawn_unnoticed(future: impl Future<Output = ()> + 'static) {
     let queue = glommio::executor().current_task_queue();
     glommio::spawn_local_into(future, queue)
         .expect("the queue of the running task exists")
