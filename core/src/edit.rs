@@ -23,7 +23,7 @@ pub(crate) const KEPT_MAX: usize = 1 << 10;
 
 impl Before {
     /// The edit that makes these bytes; the next starts from them.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn edit_to<'a>(&mut self, bytes: &'a [u8]) -> Edit<'a> {
         let Self(before) = self;
         let head = equal_at_head(before, bytes);
@@ -102,11 +102,11 @@ fn equal_at_tail(one: &[u8], other: &[u8]) -> u8 {
 }
 
 /// The bits in which two words differ, those of the first byte lowest.
-fn differing(one: &[u8; STEP], other: &[u8; STEP]) -> u64 {
-    u64::from_le_bytes(*one) ^ u64::from_le_bytes(*other)
+fn differing(one: &[u8; STEP], other: &[u8; STEP]) -> u128 {
+    u128::from_le_bytes(*one) ^ u128::from_le_bytes(*other)
 }
 
-const STEP: usize = 8;
+const STEP: usize = 16;
 
 #[cfg(test)]
 mod tests {

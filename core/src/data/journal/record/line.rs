@@ -280,7 +280,8 @@ impl Told {
     /// Notes that an entry is told, and what of it must be.
     #[inline]
     fn tell<'e>(&mut self, entry: &'e Entry<'_>) -> Telling<'e> {
-        let before = self.numbers;
+        // Apart until the end: to read at once what was written in parts waits until all before it is in memory.
+        let mut numbers = self.numbers;
         let (mut service, mut origin) = (false, false);
         let mut boxes = Edit::default();
         match *entry {
@@ -289,7 +290,7 @@ impl Told {
                 data_info_id,
                 publisher,
             } => {
-                self.numbers = Numbers::of(version, publisher);
+                numbers = Numbers::of(version, publisher);
                 service = self.tells_service(data_info_id);
                 origin = self.tells_origin(publisher);
                 boxes = self.boxes.edit_to(publisher.boxes.bytes());
@@ -303,14 +304,14 @@ impl Told {
                 version,
                 data_info_id,
             } => {
-                self.numbers.version = version.number();
+                numbers.version = version.number();
                 service = self.tells_service(data_info_id);
             }
             Entry::Ceiling { .. } | Entry::Sealed => {}
         }
         Telling {
             entry,
-            steps: before.steps_to(self.numbers),
+            steps: std::mem::replace(&mut self.numbers, numbers).steps_to(numbers),
             service,
             origin,
             boxes,
