@@ -26,7 +26,9 @@ const REGISTER_ID_LEN: usize = 36;
 
 /// A registration id in the form clients use, which tells publishers and subscribers of any number apart.
 pub(crate) fn register_id(kind: u16, number: usize) -> String {
-    format!("00000000-0000-4000-{kind:04x}-{number:012x}")
+    // Clients draw theirs: they begin differently, and come in no order.
+    let drawn = (number as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+    format!("{drawn:08x}-0000-4000-{kind:04x}-{number:012x}")
 }
 
 /// Who registers what.

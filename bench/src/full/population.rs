@@ -206,14 +206,9 @@ fn write(listens: bool, socket: usize, services: &[usize], out: &mut Vec<u8>) ->
     let boxes: Boxes = [text.as_str()].into_iter().collect();
     for (request_id, service) in (1..).zip(services) {
         let number = socket * SERVICES + service;
-        // In no order, as those that clients draw.
-        let drawn = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
         let registration = Registration {
             data_id: format!("com.example.Service{service}:1.0@DEFAULT"),
-            register_id: format!(
-                "{drawn:08x}-0000-4000-800{}-{number:012x}",
-                u8::from(listens)
-            ),
+            register_id: wire::register_id(listens.into(), number),
             version: 1,
         };
         match listens {
