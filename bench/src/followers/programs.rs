@@ -22,8 +22,8 @@ const SERVICE: &str = "com.example.Fanout";
 /// Nobody waits longer for a change.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// A runtime that does less between two looks at it has nothing left to do.
-const IDLE: Duration = Duration::from_micros(10);
+/// Within so many turns of their runtime, and one for each of them, clients have acknowledged.
+const TURNS_TO_SETTLE: usize = 500;
 
 /// A publisher, and its followers in one thread.
 pub(super) struct Programs {
@@ -107,12 +107,8 @@ impl Programs {
     fn settle(&mut self) -> io::Result<()> {
         // Clients acknowledge once all are told.
         self.runtime.block_on(async {
-            loop {
-                let begin = Instant::now();
+            for _ in 0..TURNS_TO_SETTLE + self.subscribers.len() {
                 yield_now().await;
-                if begin.elapsed() < IDLE {
-                    return;
-                }
             }
         });
         let mut ping = Vec::new();

@@ -16,6 +16,7 @@
 //! # }
 //! ```
 
+mod courtesy;
 mod driver;
 
 use std::fmt;

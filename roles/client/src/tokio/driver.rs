@@ -14,18 +14,14 @@ use ::tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use ::tokio::net::TcpStream;
 use ::tokio::runtime::Handle;
 use ::tokio::sync::oneshot;
-use ::tokio::task::yield_now;
 use ::tokio::time::{Instant, Sleep, sleep, timeout};
-use rollcall_core::limits;
 
+use super::courtesy::let_others_go_first;
 use crate::clock::random;
 use crate::conversation::{Conversation, READ_BYTES};
 use crate::dial::{Dialled, dial};
 use crate::registry::{Registry, State};
 use crate::{Error, Settings};
-
-/// How many turns of its runtime a client gives to others before it answers: where nobody is busy, they take some microseconds.
-const TURNS_GIVEN: usize = 10;
 
 struct Driver {
     registry: Arc<Registry>,
@@ -118,17 +114,6 @@ impl Driver {
     }
 }
 
-/// Lets whoever was told go first, and other clients whom the same change has reached: to send an answer takes longer than all that was done for it.
-async fn let_others_go_first() {
-    let end = Instant::now() + limits::CLIENT_COURTESY_MAX;
-    for _ in 0..TURNS_GIVEN {
-        yield_now().await;
-        if Instant::now() > end {
-            return;
-        }
-    }
-}
-
 /// Hears what has come, without waiting for it. Says whether there may be more; if not, more wakes this task.
 fn hear(
     stream: &mut TcpStream,
@@ -184,6 +169,7 @@ mod tests {
     use std::net::{self, TcpListener};
 
     use ::tokio::runtime::Builder;
+    use ::tokio::task::yield_now;
     use rollcall_core::bolt::{Decoded, Head, Protocol, decode};
     use rollcall_core::message::received_data::{self, Prefix};
     use rollcall_core::names::{DataInfoId, Scope};

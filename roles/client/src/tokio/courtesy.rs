@@ -1,0 +1,79 @@
+//! Whoever was told goes first, and so do other clients of this thread whom the same change reaches: to send an answer takes longer than all that
+//! was done for it. The first to have one gives its turns away until nobody joins it any more; the others wait for that.
+
+use std::cell::RefCell;
+use std::sync::{Arc, Weak};
+
+use ::tokio::sync::watch;
+use ::tokio::task::yield_now;
+use ::tokio::time::{Instant, timeout};
+use rollcall_core::limits;
+
+/// How many turns of its runtime a client alone gives to others: where nobody is busy, they take some microseconds. One more for each that waits.
+const TURNS_GIVEN: usize = 10;
+
+thread_local! {
+    /// Ends when the first answers.
+    static ROUND: RefCell<Weak<watch::Sender<()>>> = const { RefCell::new(Weak::new()) };
+}
+
+/// Returns when it is time to answer.
+pub(super) async fn let_others_go_first() {
+    match ROUND.with_borrow(|round| Some(round.upgrade()?.subscribe())) {
+        // The first may be of another runtime, which nobody drives.
+        Some(mut round) => drop(timeout(limits::CLIENT_COURTESY_MAX, round.changed()).await),
+        None => give_turns().await,
+    }
+}
+
+async fn give_turns() {
+    let round = Arc::new(watch::Sender::new(()));
+    ROUND.set(Arc::downgrade(&round));
+    let end = Instant::now() + limits::CLIENT_COURTESY_MAX;
+    let (mut waiting, mut quiet_turns) = (0, 0);
+    while quiet_turns < TURNS_GIVEN + waiting && Instant::now() < end {
+        yield_now().await;
+        let before = std::mem::replace(&mut waiting, round.receiver_count());
+        quiet_turns = if waiting > before { 0 } else { quiet_turns + 1 };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
+    use ::tokio::runtime::{Builder, Runtime};
+
+    use super::*;
+
+    fn runtime() -> Runtime {
+        let runtime = Builder::new_current_thread().enable_all().build();
+        runtime.expect("a runtime")
+    }
+
+    #[test]
+    fn whoever_joins_answers_with_the_first() {
+        let runtime = runtime();
+        let _inside = runtime.enter();
+        let context = &mut Context::from_waker(Waker::noop());
+        let (mut first, mut second) = (pin!(let_others_go_first()), pin!(let_others_go_first()));
+
+        assert!(first.as_mut().poll(context).is_pending());
+        assert!((0..100).all(|_| second.as_mut().poll(context).is_pending()));
+
+        assert!((0..100).any(|_| first.as_mut().poll(context).is_ready()));
+        assert!(second.poll(context).is_ready());
+    }
+
+    #[test]
+    fn nobody_waits_for_ever_for_a_first_that_gets_no_turn() {
+        let context = &mut Context::from_waker(Waker::noop());
+        let mut first = pin!(let_others_go_first());
+        assert!(first.as_mut().poll(context).is_pending());
+
+        let second = async { timeout(limits::PUSH_TIMEOUT, let_others_go_first()).await };
+
+        assert!(runtime().block_on(second).is_ok());
+    }
+}
