@@ -27,6 +27,14 @@ use super::service::{Registration, Service};
 /// So many registrations are looked at together.
 pub(in crate::session) const LOOKED_AT: usize = 16;
 
+/// Has the memory fetch these bytes, the first few lines of them if they are many.
+fn fetch(bytes: &[u8]) {
+    const LINE_BYTES: usize = 64;
+    const LINES_MAX: usize = 8;
+    let lines = bytes.iter().step_by(LINE_BYTES).take(LINES_MAX);
+    black_box(lines.chain(bytes.last()).fold(0, |all, byte| all | byte));
+}
+
 /// A registration that is about to be handled.
 #[derive(Clone, Copy)]
 pub(in crate::session) struct Publish<'a> {
@@ -161,8 +169,8 @@ impl Ledger {
         for publish in publishes.iter().flatten() {
             black_box(publish.register_id.is_uuid());
             if let Some(publisher) = publish.from_core {
-                let texts = publisher.boxes.bytes();
-                black_box((publisher.holder.incarnation, texts.first(), texts.last()));
+                black_box(publisher.holder.incarnation);
+                fetch(publisher.boxes.bytes());
             }
         }
         let held = publishes.map(|publish| {
@@ -176,9 +184,15 @@ impl Ledger {
                 holder,
                 order,
                 boxes,
+                register_id,
                 ..
             } = &***publisher;
             black_box((holder.connect_id.slot, order.version, boxes.count()));
+            black_box((register_id.is_uuid(), Arc::strong_count(publisher)));
+        }
+        for publisher in held.iter().flatten() {
+            // Their memory takes the next texts that come.
+            fetch(publisher.boxes.bytes());
         }
     }
 
