@@ -33,7 +33,7 @@ impl<'a> Skim<'a> {
             *place = (start, end);
         }
         let (all, rest) = self.0.split_at_checked(end)?;
-        let all = str::from_utf8(all).ok().filter(|all| all.is_ascii())?;
+        let all = str::from_utf8(all).ok().filter(|_| is_ascii(all))?;
         self.0 = rest;
         let mut names = [""; N];
         for (name, (start, end)) in names.iter_mut().zip(places) {
@@ -73,6 +73,35 @@ impl<'a> Skim<'a> {
             }
             _ => None,
         }?;
-        text.is_ascii().then(|| self.0 = rest)
+        is_ascii(text).then(|| self.0 = rest)
+    }
+}
+
+/// A word at a time, the last overlapping. The standard library takes up to 63 bytes one by one, which is most of what is looked at here.
+#[inline]
+fn is_ascii(bytes: &[u8]) -> bool {
+    let Some(last) = bytes.last_chunk() else {
+        return bytes.is_ascii();
+    };
+    let (words, _) = bytes.as_chunks();
+    let words = words.iter().chain([last]);
+    let all = words.fold(0, |all, word| all | u128::from_ne_bytes(*word));
+    all & u128::from_ne_bytes([0x80; 16]) == 0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_byte_beyond_ascii_is_found_in_every_place() {
+        for len in 0..70 {
+            assert!(is_ascii(&vec![0x7f; len]));
+            for place in 0..len {
+                let mut bytes = vec![0; len];
+                bytes[place] = 0x80;
+                assert!(!is_ascii(&bytes), "{place} of {len}");
+            }
+        }
     }
 }
