@@ -8,6 +8,7 @@
 pub mod answer;
 mod chain;
 pub mod connections;
+mod departed;
 mod digests;
 mod in_flight;
 mod index;

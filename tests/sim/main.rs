@@ -301,6 +301,11 @@ fn what_an_owner_takes_from_the_lists_of_sessions_is_in_the_journal() {
     nodes_hold(&[184, 914]);
 }
 
+#[test]
+fn nobody_returns_older_than_it_was_seen_to_go_though_all_copies_are_lost() {
+    nodes_hold(&[11_792]);
+}
+
 /// Each sixteenth world has a second data center.
 #[test]
 fn another_data_center_sees_what_is_seen_here_and_never_less() {

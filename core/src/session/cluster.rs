@@ -14,11 +14,13 @@ use crate::limits;
 use crate::machine::Now;
 use crate::names::{DataInfoId, Incarnation, NodeId};
 use crate::parcel::{Content, Parcel};
+use crate::publisher::Publishers;
 use crate::slots::{Slot, Table};
 use crate::tables::Seed;
 use crate::tombstones::Tombstones;
 use crate::version::DatumVersion;
 
+use super::departed::Departed;
 use super::digests::Walk;
 use super::{Effect, Session};
 
@@ -27,6 +29,8 @@ use super::{Effect, Session};
 pub(super) struct Cluster {
     /// What this session took back, or knows to be taken back: its word on that goes to whoever takes a slot over.
     pub(super) removed: Tombstones,
+    /// Whom subscribers here have seen go.
+    pub(super) departed: Departed,
     /// What waits for a table that is not known yet.
     held: VecDeque<(NodeId, Parcel)>,
     /// How far the owners were told what they should hold.
@@ -40,6 +44,7 @@ impl Session {
         self.place.follow(table);
         self.cluster = Some(Box::new(Cluster {
             removed: Tombstones::new(seed),
+            departed: Departed::new(seed),
             held: VecDeque::new(),
             digests: Walk::default(),
         }));
@@ -160,6 +165,15 @@ impl Session {
         }
     }
 
+    /// Where to note who leaves the list of this service, and that list; nothing on a lone node, whose owner ends with its sessions.
+    pub(super) fn departed_from(
+        &mut self,
+        data_info_id: &DataInfoId,
+    ) -> Option<(&mut Departed, &Publishers)> {
+        let departed = &mut self.cluster.as_mut()?.departed;
+        Some((departed, self.interests.listed(data_info_id)?))
+    }
+
     /// The streams of these slots begin anew.
     fn begin_streams(&mut self, now: Now, slots: &BTreeSet<Slot>, out: &mut Vec<Effect>) {
         self.declare(slots.iter().copied(), out);
@@ -232,7 +246,8 @@ impl Session {
                 // It may lack what dead sessions had said.
                 false => self.interests.shown(hashes()),
             };
-            let removed = Vec::new();
+            let removed = shown.iter().flat_map(|list| cluster.departed.of(list));
+            let removed = removed.collect();
             declares.insert(
                 slot,
                 Declare {

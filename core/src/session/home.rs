@@ -166,6 +166,9 @@ impl Session {
                 changes,
             } => {
                 self.note_taken_back(now, &data_info_id, from, &changes);
+                if let Some((departed, listed)) = self.departed_from(&data_info_id) {
+                    departed.on_changes(now.monotonic, &data_info_id, listed, &changes);
+                }
                 let needs = &mut self.interest_needs;
                 self.interests
                     .on_notice(now.monotonic, data_info_id, from..to, &changes, needs);
@@ -176,6 +179,9 @@ impl Session {
                 version,
                 publishers,
             } => {
+                if let Some((departed, listed)) = self.departed_from(&data_info_id) {
+                    departed.on_list(now.monotonic, &data_info_id, listed, &publishers);
+                }
                 let needs = &mut self.interest_needs;
                 self.interests
                     .on_snapshot(data_info_id, version, publishers, needs);

@@ -21,7 +21,7 @@ use crate::message::packed;
 use crate::meta::MetaState;
 use crate::nacos::Worlds;
 use crate::names::{CoreId, DataInfoId};
-use crate::publisher::Publisher;
+use crate::publisher::{Publisher, Publishers};
 use crate::stats::Stats;
 use crate::tables::{Seed, Table};
 use crate::version::DatumVersion;
@@ -161,6 +161,11 @@ impl Interests {
         shown
             .filter(|it| it.version > DatumVersion::NOTHING_KNOWN)
             .collect()
+    }
+
+    /// Who is in the view, if the service is watched and known.
+    pub(super) fn listed(&self, data_info_id: &DataInfoId) -> Option<&Publishers> {
+        Some(&self.watched.get(data_info_id)?.view.as_ref()?.publishers)
     }
 
     /// The version of the view, if the service is watched and known.

@@ -22,7 +22,7 @@ impl Random {
 }
 
 /// Services with plain and with other names.
-pub(in crate::data::journal) fn service(number: usize) -> DataInfoId {
+pub(crate) fn service(number: usize) -> DataInfoId {
     match number % 4 {
         0 => DataInfoId::new(&format!("com.example.Service{number}"), "", "SOFA"),
         1 => DataInfoId::new(&format!("a#@#{number}"), "tenant", "ANT"),
@@ -32,11 +32,7 @@ pub(in crate::data::journal) fn service(number: usize) -> DataInfoId {
 }
 
 /// A publisher with strings of at most so many units.
-pub(in crate::data::journal) fn publisher(
-    random: &mut Random,
-    number: usize,
-    units: usize,
-) -> Publisher {
+pub(crate) fn publisher(random: &mut Random, number: usize, units: usize) -> Publisher {
     let register_id = match number % 3 {
         0 => format!("client-{number}"),
         _ => format!("00000000-0000-4000-8000-{number:012x}"),

@@ -1,0 +1,166 @@
+//! Who has left the lists that subscribers here are shown, and at which of its versions.
+//!
+//! A half-open connection elsewhere may still claim an older one. The owner knows that; but where all copies of a slot are lost, and the session
+//! that heard the client last, only those know who were shown it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::declare::Shown;
+use crate::exchange::Change;
+use crate::machine::Instant;
+use crate::names::{DataInfoId, RegisterId};
+use crate::publisher::{Order, Publisher, Publishers};
+use crate::tables::Seed;
+use crate::tombstones::Tombstones;
+
+/// Those of the last minutes. Apart from what this session took back itself, which a wave of others' removals must not push out.
+#[derive(Debug)]
+pub(super) struct Departed(Tombstones);
+
+impl Departed {
+    pub(super) fn new(seed: Seed) -> Self {
+        Self(Tombstones::new(seed))
+    }
+
+    /// This list is about to change so.
+    pub(super) fn on_changes(
+        &mut self,
+        now: Instant,
+        service: &DataInfoId,
+        listed: &Publishers,
+        changes: &[Change],
+    ) {
+        for change in changes {
+            if let Change::Removed(register_id) = change
+                && let Some(publisher) = listed.find(register_id)
+            {
+                self.note(now, service, publisher);
+            }
+        }
+    }
+
+    /// This list is about to be another.
+    pub(super) fn on_list(
+        &mut self,
+        now: Instant,
+        service: &DataInfoId,
+        listed: &Publishers,
+        next: &[Arc<Publisher>],
+    ) {
+        let next = next.iter().map(|it| &it.register_id);
+        // As it nearly always is when a slot changes hands.
+        if listed.iter().map(|it| &it.register_id).eq(next.clone()) {
+            return;
+        }
+        let stay: BTreeSet<_> = next.collect();
+        for publisher in listed.iter().filter(|it| !stay.contains(&it.register_id)) {
+            self.note(now, service, publisher);
+        }
+    }
+
+    /// Those that have left this list and are not back, each with a removal that forbids its lower versions and nothing else.
+    pub(super) fn of(&self, list: &Shown) -> Vec<(DataInfoId, RegisterId, Order)> {
+        let service = &list.data_info_id;
+        let mut gone: BTreeSet<_> = self.0.of(service).collect();
+        for publisher in &list.publishers {
+            gone.remove(&publisher.register_id);
+        }
+        let removal =
+            |id: &RegisterId| Some((service.clone(), id.clone(), self.0.find(service, id)?));
+        gone.into_iter().filter_map(removal).collect()
+    }
+
+    /// Forgets whom an owner would have forgotten.
+    pub(super) fn expire(&mut self, now: Instant) {
+        self.0.expire(now);
+    }
+
+    fn note(&mut self, now: Instant, service: &DataInfoId, publisher: &Publisher) {
+        // Most never had a lower version. And the client of one that was awaited may count from one again.
+        if publisher.order.version <= 1 || publisher.awaits_client() {
+            return;
+        }
+        let order = Order {
+            version: publisher.order.version,
+            timestamp: i64::MIN,
+            stamp: 0,
+        };
+        self.0.bury(now, service, &publisher.register_id, order);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data::journal::record::samples::{self, Random};
+    use crate::limits;
+    use crate::publisher::Holder;
+    use crate::version::DatumVersion;
+
+    fn publisher(id: &str, version: i64) -> Arc<Publisher> {
+        let mut publisher = samples::publisher(&mut Random(1), 1, 10);
+        publisher.register_id = RegisterId::new(id);
+        publisher.holder = Holder::SOMEBODY;
+        publisher.order.version = version;
+        Arc::new(publisher)
+    }
+
+    /// Who is declared as gone beside this list, with its version.
+    fn gone(departed: &Departed, publishers: &[Arc<Publisher>]) -> Vec<(String, i64)> {
+        let removals = departed.of(&Shown {
+            data_info_id: samples::service(1),
+            version: DatumVersion::new(9),
+            publishers: publishers.to_vec(),
+        });
+        let removals = removals.into_iter();
+        removals
+            .map(|(_, id, order)| (id.to_string(), order.version))
+            .collect()
+    }
+
+    fn after(list: &[Arc<Publisher>], next: &[Arc<Publisher>]) -> Departed {
+        let mut departed = Departed::new(Seed(1));
+        let listed = list.iter().cloned().collect();
+        departed.on_list(Instant::default(), &samples::service(1), &listed, next);
+        departed
+    }
+
+    #[test]
+    fn who_is_missing_from_the_next_list_is_gone_until_it_is_back_or_forgotten() {
+        let list = [publisher("goes", 3), publisher("stays", 2)];
+
+        let mut departed = after(&list, &list[1..]);
+
+        assert_eq!(gone(&departed, &list[1..]), [("goes".to_owned(), 3)]);
+        assert_eq!(gone(&departed, &[publisher("goes", 1)]), []);
+        departed.expire(Instant::default() + limits::TOMBSTONE_KEPT);
+        assert_eq!(gone(&departed, &[]), []);
+    }
+
+    #[test]
+    fn nothing_is_kept_of_a_first_version_nor_of_one_that_was_awaited() {
+        let mut awaited = publisher("awaited", 3);
+        Arc::make_mut(&mut awaited).holder = Holder::NOBODY;
+
+        let departed = after(&[awaited, publisher("first", 1)], &[]);
+
+        assert_eq!(gone(&departed, &[]), []);
+    }
+
+    #[test]
+    fn the_version_that_was_shown_may_come_back_whatever_the_clocks_say() {
+        let shown = publisher("moves", 3).order;
+        let departed = after(&[publisher("moves", 3)], &[]);
+
+        let (_, _, removal) = departed.0.all().next().unwrap();
+
+        let earliest = Order {
+            timestamp: i64::MIN,
+            stamp: 0,
+            ..shown
+        };
+        assert!(!removal.forbids_late(earliest));
+        assert!(removal.forbids_late(publisher("moves", 2).order));
+    }
+}
