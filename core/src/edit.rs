@@ -30,10 +30,13 @@ impl Before {
         let tail = equal_at_tail(&before[usize::from(head)..], &bytes[usize::from(head)..]);
         let end = bytes.len() - usize::from(tail);
         let between = &bytes[usize::from(head)..end];
-        if before.len() == bytes.len() {
-            before[usize::from(head)..end].copy_from_slice(between);
-        } else {
+        let from = usize::from(head);
+        if before.len() != bytes.len() {
             self.keep(bytes);
+        } else if let Some(word) = word_of(&bytes[from..], between.len()) {
+            before[from..][..STEP].copy_from_slice(word);
+        } else {
+            before[from..end].copy_from_slice(between);
         }
         Edit {
             head,
@@ -68,6 +71,12 @@ impl Before {
             self.0.extend_from_slice(bytes);
         }
     }
+}
+
+/// The word that these bytes begin with, if so many of them lie within it: it is copied in a fraction of the time that fewer take.
+#[inline]
+pub(crate) fn word_of(bytes: &[u8], wanted: usize) -> Option<&[u8; STEP]> {
+    bytes.first_chunk().filter(|_| wanted <= STEP)
 }
 
 /// How many bytes are the same in both, from the first on.
@@ -106,7 +115,7 @@ fn differing(one: &[u8; STEP], other: &[u8; STEP]) -> u128 {
     u128::from_le_bytes(*one) ^ u128::from_le_bytes(*other)
 }
 
-const STEP: usize = 16;
+pub(crate) const STEP: usize = 16;
 
 #[cfg(test)]
 mod tests {

@@ -200,6 +200,7 @@ impl Journal {
     }
 
     /// A publisher was put, in the place of another or of none.
+    #[inline]
     pub(super) fn put(
         &mut self,
         data_info_id: &DataInfoId,
@@ -265,6 +266,7 @@ impl Journal {
         self.append(&Entry::empty(data_info_id, version), version);
     }
 
+    #[inline]
     fn append(&mut self, entry: &Entry<'_>, version: DatumVersion) {
         if self.seal != Seal::Open && self.seal != Seal::Wanted {
             return;

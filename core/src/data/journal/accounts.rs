@@ -36,17 +36,20 @@ impl Accounts {
         self.records = self.publishers;
     }
 
-    /// A publisher is there, in the place of another or of none.
+    /// A publisher is there, in the place of another with its id or of none.
+    #[inline]
     pub(super) fn put(
         &mut self,
         data_info_id: &DataInfoId,
         publisher: &Publisher,
         replaced: Option<&Publisher>,
     ) {
-        self.bytes += bytes(data_info_id, publisher);
-        self.publishers += 1;
         if let Some(replaced) = replaced {
-            self.remove(data_info_id, replaced);
+            self.bytes += Entry::changing_len(publisher) as u64;
+            self.bytes -= Entry::changing_len(replaced) as u64;
+        } else {
+            self.bytes += bytes(data_info_id, publisher);
+            self.publishers += 1;
         }
     }
 

@@ -10,7 +10,7 @@ pub(crate) mod samples;
 use std::fmt;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 pub use self::line::{Told, read};
 use crate::message::Boxes;
@@ -98,7 +98,7 @@ pub enum Record<'a> {
 }
 
 /// The three parts of a dataInfoId; an instance id or group that is the registry's default is blank, as most are.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[cfg_attr(test, derive(Hash))]
 pub struct Service<'a> {
     /// As the application named it.
@@ -110,7 +110,7 @@ pub struct Service<'a> {
 }
 
 /// A registration id.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[cfg_attr(test, derive(Hash))]
 pub enum Id<'a> {
     /// A lower-case hyphenated UUID.
@@ -135,7 +135,7 @@ pub struct Published<'a> {
 }
 
 /// The client of a publisher.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[cfg_attr(test, derive(Hash))]
 pub struct Origin<'a> {
     zone: &'a str,
@@ -187,19 +187,20 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// About what a publisher that is put takes by itself, as every registration asks for it twice. Names that are the registry's
-    /// defaults count here, though they are not written, and make up for some numbers.
+    /// About what a publisher that is put takes by itself. Names that are the registry's defaults count here, though they are not
+    /// written, and make up for some numbers.
     pub fn put_len(data_info_id: &DataInfoId, publisher: &Publisher) -> usize {
         let id = match &publisher.register_id {
             RegisterId::Uuid(_) => 16,
             RegisterId::Text(text) => text.len(),
         };
-        data_info_id.len()
-            + id
-            + publisher.zone.len()
-            + publisher.app.len()
-            + publisher.boxes.bytes().len()
-            + PUT_BYTES
+        data_info_id.len() + id + Self::changing_len(publisher) + PUT_BYTES
+    }
+
+    /// The part of that in which two of one registration may differ.
+    #[inline]
+    pub(super) fn changing_len(publisher: &Publisher) -> usize {
+        publisher.zone.len() + publisher.app.len() + publisher.boxes.bytes().len()
     }
 
     /// What who reads it finds.

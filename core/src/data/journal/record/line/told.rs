@@ -1,0 +1,267 @@
+//! Writes lines: the bytes that bincode reads as a [`Line`](super::Line). Its own serializer would make a call for each number.
+
+use bincode::Options;
+
+use super::{Numbers, options};
+use crate::data::journal::record::{Entry, Service};
+use crate::edit::{self, Before, Edit};
+use crate::names::{Address, DataInfoId, Name, RegisterId, Uuid};
+use crate::publisher::Publisher;
+use crate::version::DatumVersion;
+
+/// The variants of a line, by their numbers.
+const PUT: u8 = 0;
+const NEXT: u8 = 1;
+const REMOVED: u8 = 2;
+const EMPTY: u8 = 3;
+const CEILING: u8 = 4;
+const SEALED: u8 = 5;
+
+/// What a line of the short form takes beside the bytes that are its own.
+const NEXT_BYTES: usize = 26;
+
+/// The highest number that bincode tells in one byte; the next three say that two, four or eight follow.
+const BYTE_MAX: u8 = 250;
+
+/// What a writer has told in a batch: names by their shared copies, as equal ones nearly always are the same.
+#[derive(Debug, Default)]
+pub struct Told {
+    service: Option<DataInfoId>,
+    origin: Option<(Name, Name, Address)>,
+    numbers: Numbers<u64>,
+    boxes: Before,
+}
+
+impl Entry<'_> {
+    /// Appends it to `out`, as it is written behind what was told.
+    #[inline(always)]
+    pub fn encode(&self, told: &mut Told, out: &mut Vec<u8>) {
+        match *self {
+            Self::Put {
+                version,
+                data_info_id,
+                publisher,
+            } => told.put(version, data_info_id, publisher, out),
+            Self::Removed {
+                version,
+                data_info_id,
+                register_id,
+            } => {
+                told.change(REMOVED, version, data_info_id, out);
+                write_id(register_id, out);
+            }
+            Self::Empty {
+                version,
+                data_info_id,
+            } => told.change(EMPTY, version, data_info_id, out),
+            Self::Ceiling { version } => {
+                out.push(CEILING);
+                write_number(version.number(), out);
+            }
+            Self::Sealed => out.push(SEALED),
+        }
+    }
+}
+
+impl Told {
+    #[inline(always)]
+    fn put(
+        &mut self,
+        version: DatumVersion,
+        service: &DataInfoId,
+        publisher: &Publisher,
+        out: &mut Vec<u8>,
+    ) {
+        let steps = self.steps_to(version, publisher);
+        let bytes = publisher.boxes.bytes();
+        let boxes = self.boxes.edit_to(bytes);
+        if self.is_of(service)
+            && self.is_from(publisher)
+            && let RegisterId::Uuid(uuid) = &publisher.register_id
+            && let Ok(box_count) = u8::try_from(publisher.boxes.raw_count())
+            && steps.iter().all(|&step| i8::try_from(step).is_ok())
+            && boxes.between.len() <= usize::from(BYTE_MAX)
+        {
+            let steps = steps.map(|step| step as u8);
+            write_next(steps, box_count, *uuid, boxes, bytes, out);
+        } else {
+            self.put_at_length(steps, service, publisher, boxes, out);
+        }
+    }
+
+    #[inline(never)]
+    fn put_at_length(
+        &mut self,
+        steps: [i64; 4],
+        service: &DataInfoId,
+        publisher: &Publisher,
+        boxes: Edit<'_>,
+        out: &mut Vec<u8>,
+    ) {
+        out.push(PUT);
+        steps.into_iter().for_each(|step| write_step(step, out));
+        self.service(service, out);
+        self.origin(publisher, out);
+        write_id(&publisher.register_id, out);
+        write_number(publisher.boxes.raw_count().into(), out);
+        out.extend([boxes.head, boxes.tail]);
+        write_bytes(boxes.between, out);
+    }
+
+    /// What the lines begin with that have no publisher.
+    fn change(
+        &mut self,
+        variant: u8,
+        version: DatumVersion,
+        service: &DataInfoId,
+        out: &mut Vec<u8>,
+    ) {
+        out.push(variant);
+        write_step(step(&mut self.numbers.version, version.number()), out);
+        self.service(service, out);
+    }
+
+    /// From the numbers that were told to those of this publisher, in their order in a line.
+    #[inline(always)]
+    fn steps_to(&mut self, version: DatumVersion, publisher: &Publisher) -> [i64; 4] {
+        let (told, order) = (&mut self.numbers, publisher.order);
+        let timestamp = order.timestamp.cast_unsigned();
+        let timestamp = timestamp.wrapping_sub(publisher.registered_ms);
+        [
+            step(&mut told.version, version.number()),
+            step(&mut told.client_version, order.version.cast_unsigned()),
+            step(&mut told.registered_ms, publisher.registered_ms),
+            step(&mut told.timestamp, timestamp),
+        ]
+    }
+
+    fn service(&mut self, service: &DataInfoId, out: &mut Vec<u8>) {
+        let is_other = !self.is_of(service);
+        out.push(is_other.into());
+        if is_other {
+            self.service = Some(service.clone());
+            let parts = Service::of(service);
+            for part in [parts.data_id, parts.instance_id, parts.group] {
+                write_bytes(part.as_bytes(), out);
+            }
+        }
+    }
+
+    fn origin(&mut self, publisher: &Publisher, out: &mut Vec<u8>) {
+        let is_other = !self.is_from(publisher);
+        out.push(is_other.into());
+        if is_other {
+            let Publisher {
+                zone, app, address, ..
+            } = publisher;
+            self.origin = Some((Name::clone(zone), Name::clone(app), *address));
+            write_bytes(zone.as_bytes(), out);
+            write_bytes(app.as_bytes(), out);
+            let written = options().serialize_into(out, address);
+            written.expect("a vector takes all bytes");
+        }
+    }
+
+    #[inline]
+    fn is_of(&self, service: &DataInfoId) -> bool {
+        let told = self.service.as_ref();
+        told.is_some_and(|told| told.is_same_copy(service))
+    }
+
+    #[inline]
+    fn is_from(&self, publisher: &Publisher) -> bool {
+        self.origin.as_ref().is_some_and(|(zone, app, address)| {
+            Name::ptr_eq(zone, &publisher.zone)
+                && Name::ptr_eq(app, &publisher.app)
+                && *address == publisher.address
+        })
+    }
+}
+
+/// Goes from a number that was told to the next. There is a step between any two.
+#[inline]
+fn step(told: &mut u64, next: u64) -> i64 {
+    next.wrapping_sub(std::mem::replace(told, next))
+        .cast_signed()
+}
+
+/// Writes the short form of a publisher with these bytes. Inlined behind all that must hold for it, it is compiled as if it were rare.
+#[inline(never)]
+fn write_next(
+    [v, c, r, t]: [u8; 4],
+    box_count: u8,
+    id: Uuid,
+    boxes: Edit<'_>,
+    bytes: &[u8],
+    out: &mut Vec<u8>,
+) {
+    let (start, between) = (out.len(), boxes.between.len());
+    // Filled where it stays: to copy what was just put together byte by byte waits for each of them.
+    out.extend_from_slice(&[0; NEXT_BYTES + edit::STEP]);
+    let (line, behind) = out[start..][..NEXT_BYTES + edit::STEP].split_at_mut(NEXT_BYTES);
+    line[..7].copy_from_slice(&[NEXT, v, c, r, t, box_count, 16]);
+    line[7..23].copy_from_slice(&id.to_bytes());
+    line[23..].copy_from_slice(&[boxes.head, boxes.tail, between as u8]);
+    if let Some(word) = edit::word_of(&bytes[boxes.head.into()..], between) {
+        behind.copy_from_slice(word);
+        out.truncate(start + NEXT_BYTES + between);
+    } else {
+        out.truncate(start + NEXT_BYTES);
+        out.extend_from_slice(boxes.between);
+    }
+}
+
+fn write_id(register_id: &RegisterId, out: &mut Vec<u8>) {
+    out.push((!register_id.is_uuid()).into());
+    match register_id {
+        RegisterId::Uuid(uuid) => write_bytes(&uuid.to_bytes(), out),
+        RegisterId::Text(text) => write_bytes(text.as_bytes(), out),
+    }
+}
+
+#[inline]
+fn write_bytes(bytes: &[u8], out: &mut Vec<u8>) {
+    write_number(bytes.len() as u64, out);
+    out.extend_from_slice(bytes);
+}
+
+/// With its sign in the lowest bit.
+#[inline]
+fn write_step(step: i64, out: &mut Vec<u8>) {
+    write_number((step << 1 ^ step >> 63).cast_unsigned(), out);
+}
+
+#[inline]
+fn write_number(number: u64, out: &mut Vec<u8>) {
+    if number <= BYTE_MAX.into() {
+        out.push(number as u8);
+    } else if let Ok(number) = u16::try_from(number) {
+        out.push(BYTE_MAX + 1);
+        out.extend(number.to_le_bytes());
+    } else if let Ok(number) = u32::try_from(number) {
+        out.push(BYTE_MAX + 2);
+        out.extend(number.to_le_bytes());
+    } else {
+        out.push(BYTE_MAX + 3);
+        out.extend(number.to_le_bytes());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_and_steps_are_written_as_bincode_writes_them() {
+        let powers = (0..64).map(|bit| 1_u64 << bit);
+        let edges = powers.flat_map(|it| [it - 1, it, it.wrapping_neg(), !it]);
+        for number in edges.chain(0..300) {
+            let (mut ours, step) = (Vec::new(), number.cast_signed());
+
+            write_number(number, &mut ours);
+            write_step(step, &mut ours);
+
+            assert_eq!(ours, options().serialize(&(number, step)).unwrap());
+        }
+    }
+}
