@@ -161,14 +161,18 @@ impl Driver {
 
     /// Takes up what happened, has it handled, and sends what came of it. False if nothing was to do.
     ///
-    /// Where cores share a CPU, one that has asked another lets it have its turn and sends in its own next: what both say to a client
-    /// goes out at once.
+    /// Where cores share a CPU, one that has asked another lets it have its turn and sends in its own next, in which it hears no client:
+    /// what both say to one goes out at once.
     fn turn(&mut self, shares_cpu: bool) -> bool {
         self.tick();
         // First: the write of the turn before has ended, and its memory, still near, takes the records of this one.
-        let mut worked = self.hear_disk();
+        let mut worked = self.hear_disk() || self.is_holding;
+        if shares_cpu {
+            // What the other has just said is in the cache until sockets are read.
+            worked |= self.receive();
+        }
         // The ends of clients, and some of what they say, make messages that no credit bounds and that must arrive.
-        if self.mesh.has_room() {
+        if self.mesh.has_room() && !self.is_holding {
             worked |= self.net.poll(self.roles.machines.now, &mut self.roles);
             worked |= self.nacos.hear_calls(self.roles.machines.now);
         }
