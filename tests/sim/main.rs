@@ -306,6 +306,11 @@ fn nobody_returns_older_than_it_was_seen_to_go_though_all_copies_are_lost() {
     nodes_hold(&[11_792]);
 }
 
+#[test]
+fn a_list_that_was_empty_when_it_was_copied_is_in_the_journal() {
+    nodes_hold(&[16_098]);
+}
+
 /// Each sixteenth world has a second data center.
 #[test]
 fn another_data_center_sees_what_is_seen_here_and_never_less() {
@@ -330,7 +335,9 @@ fn slots_change_hands_and_nobody_notices() {
 }
 
 /// Worlds in which a rule was missed that few others need.
-const FINDERS: [u64; 12] = [23, 48, 11, 97, 104, 149, 197, 295, 393, 566, 773, 1_027];
+const FINDERS: [u64; 13] = [
+    23, 48, 11, 97, 104, 149, 197, 295, 393, 566, 773, 1_027, 2_278,
+];
 
 /// Asserts that worlds whose slots change hands come wrong without this rule.
 fn is_needed(rule: Omitted) {

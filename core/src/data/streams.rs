@@ -348,6 +348,10 @@ impl Data {
         } = step;
         self.versions.raise(version);
         let datum = self.datums.get_or_insert(&data_info_id);
+        // No publisher may ever tell the journal of it. Unknown after a restart, it would get a version that subscribers ignore.
+        if datum.publishers().is_empty() && version > datum.version() {
+            self.journal.renewed(&data_info_id, version);
+        }
         datum.follow(version);
         if let Some(registration) = registration {
             let register_id = registration.register_id;

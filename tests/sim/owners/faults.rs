@@ -18,6 +18,9 @@ impl World {
             due.map(|(node, _)| *node).collect()
         };
         self.note_silence();
+        if self.storm_at.take_if(|at| *at <= now).is_some() {
+            self.crash_all();
+        }
         for node in due(&self.missing) {
             self.missing.remove(&node);
             self.tell(|| format!("n{} is missed", node + 1));
@@ -61,6 +64,15 @@ impl World {
         let table = self.meta.table();
         let is_changing = table.is_some_and(|it| it.rows().any(|(_, row)| !row.is_complete));
         !self.back.is_empty() && has_disks && is_changing
+    }
+
+    /// Whether all will have ended before meta hears what an owner reports now.
+    pub(super) fn is_lost_in_storm(&mut self) -> bool {
+        let may_come = self.has_late_storms && self.storm_at.is_none() && !self.calm;
+        if may_come && self.is_taking_over() && self.random.chance(300) {
+            self.storm_at = Some(self.later(1_000));
+        }
+        self.storm_at.is_some()
     }
 
     /// Every subscriber has been connected for so long that its session knows all that it was ever shown.

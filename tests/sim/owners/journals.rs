@@ -105,7 +105,8 @@ impl World {
             let read = service.iter().flat_map(|it| &it.publishers);
             let read: Vec<_> = read.map(|it| (&it.register_id, &it.boxes)).collect();
             let (had, has) = (datum.map(|it| it.version()), service.map(|it| it.version));
-            if held != read || has > had {
+            let is_lost = has.is_none() && had > Some(DatumVersion::NOTHING_KNOWN);
+            if held != read || has > had || is_lost {
                 self.broken.get_or_insert(format!(
                     "n{} held {held:?} of {id} at {had:?}, and its journal has {read:?} at {has:?}",
                     node + 1

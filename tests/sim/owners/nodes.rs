@@ -46,6 +46,10 @@ pub(super) struct World {
     pub(super) copies: usize,
     /// All may end while one is away already.
     pub(super) has_storms: bool,
+    /// All may end when that one's successor has spoken for a while, and meta has not heard of it.
+    pub(super) has_late_storms: bool,
+    /// When they will.
+    pub(super) storm_at: Option<Instant>,
     /// Operators change the cluster, in which some nodes have one role alone.
     pub(super) has_operators: bool,
     /// Until then somebody may be missed who is there.
@@ -118,6 +122,8 @@ impl World {
             meta: Meta::founded(),
             copies: 2 + (seed % 2) as usize,
             has_storms: seed % 4 == 1,
+            has_late_storms: seed % 64 == 38,
+            storm_at: None,
             has_operators: seed % 8 == 7,
             troubled_until: now.monotonic,
             clients: Vec::new(),

@@ -318,6 +318,7 @@ impl World {
                     heard.extend(forged.map(|forged| (core, forged)));
                     self.send(node, core, index_of(to), &parcel);
                 }
+                data::Effect::ToMeta(_) if self.is_lost_in_storm() => {}
                 data::Effect::ToMeta(report) => {
                     let process = self.processes[node].as_mut().expect("it speaks");
                     process.member.reports.add(report);
