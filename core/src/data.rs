@@ -412,7 +412,13 @@ impl Data {
 
     /// Gives the datum its next version, and has it told.
     fn mark_changed(&mut self, now: Now, data_info_id: &DataInfoId) -> DatumVersion {
-        let version = self.next_version(now, data_info_id);
+        let version = self.version_while_unsure(data_info_id);
+        let version = version.unwrap_or_else(|| self.next_version(now, data_info_id));
+        self.advance(now, data_info_id, version);
+        version
+    }
+
+    fn advance(&mut self, now: Now, data_info_id: &DataInfoId, version: DatumVersion) {
         self.stats.datum_versions += 1;
         let found = self.datums.find_mut(data_info_id);
         let (place, datum) = found.expect("the caller has just changed it");
@@ -421,12 +427,12 @@ impl Data {
             // Bounded by the datums: each is in it once until it was told.
             self.changed.push_back(data_info_id.clone());
         }
-        version
     }
 
     /// The same list under a new version.
     fn renew(&mut self, now: Now, data_info_id: &DataInfoId) {
-        let version = self.mark_changed(now, data_info_id);
+        let version = self.next_version(now, data_info_id);
+        self.advance(now, data_info_id, version);
         self.touch(data_info_id, None);
         self.journal.renewed(data_info_id, version);
         self.forget_later(now.monotonic, data_info_id);

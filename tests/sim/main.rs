@@ -311,6 +311,11 @@ fn a_list_that_was_empty_when_it_was_copied_is_in_the_journal() {
     nodes_hold(&[16_098]);
 }
 
+#[test]
+fn an_owner_that_never_spoke_has_not_the_newest_list_after_another_kill() {
+    nodes_hold(&[10_790]);
+}
+
 /// Each sixteenth world has a second data center.
 #[test]
 fn another_data_center_sees_what_is_seen_here_and_never_less() {

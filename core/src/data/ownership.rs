@@ -57,7 +57,7 @@ pub(super) struct Ownership {
     pub(super) counter: Counter,
     pub(super) mode: Mode,
     /// This node was first replica when it took over: it has all that was ever told.
-    is_whole: bool,
+    pub(super) is_whole: bool,
     /// Who had the slot and may have more of it.
     pub(super) keepers: Keepers,
     /// The last step that was taken.

@@ -89,6 +89,18 @@ impl Data {
         owned.is_some_and(Ownership::is_declaring)
     }
 
+    /// The version for a change of a list that may be outdated, as this owner has not heard everybody yet: the least that is higher. Nobody is
+    /// told of it. By the clock, the list would be the newest of all journals after another kill, and what was shown last would be lost.
+    pub(super) fn version_while_unsure(&mut self, id: &DataInfoId) -> Option<DatumVersion> {
+        let owned = self.cluster.as_ref()?.owned(self.slot_of(id)?)?;
+        if !owned.is_declaring() || owned.is_whole {
+            return None;
+        }
+        let version = self.datums.get(id)?.version().successor();
+        self.versions.raise(version);
+        Some(version)
+    }
+
     fn note_declaring(&mut self, slot: Slot) {
         if let Some(cluster) = &mut self.cluster {
             cluster.standing_mut(slot).copied = None;
