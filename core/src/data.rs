@@ -412,7 +412,7 @@ impl Data {
 
     /// Gives the datum its next version, and has it told.
     fn mark_changed(&mut self, now: Now, data_info_id: &DataInfoId) -> DatumVersion {
-        let version = self.version_while_unsure(data_info_id);
+        let version = self.version_while_declaring(data_info_id);
         let version = version.unwrap_or_else(|| self.next_version(now, data_info_id));
         self.advance(now, data_info_id, version);
         version

@@ -91,8 +91,10 @@ impl Data {
 
     /// The version for a change of a list that may be outdated, as this owner has not heard everybody yet: the least that is higher. Nobody is
     /// told of it. By the clock, the list would be the newest of all journals after another kill, and what was shown last would be lost.
-    pub(super) fn version_while_unsure(&mut self, id: &DataInfoId) -> Option<DatumVersion> {
-        let owned = self.cluster.as_ref()?.owned(self.slot_of(id)?)?;
+    pub(super) fn version_while_declaring(&mut self, id: &DataInfoId) -> Option<DatumVersion> {
+        let cluster = self.cluster.as_ref();
+        let cluster = cluster.filter(|it| !it.declaring.is_empty())?;
+        let owned = cluster.owned(cluster.table.slot_of(id))?;
         if !owned.is_declaring() || owned.is_whole {
             return None;
         }
