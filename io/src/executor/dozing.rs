@@ -11,8 +11,9 @@ use rollcall_core::machine::Instant;
 use super::{Ringer, rt};
 use crate::sys::{self, Epoll};
 
-/// How long a core dozes before it goes to sleep.
-const DOZE_MAX: Duration = Duration::from_millis(1);
+/// How long a core dozes before it goes to sleep: longer than a tick of the kernel at 250 Hz. For a time-out that ends before the next tick the
+/// CPU's timer is set and set back, which on a virtual machine is a tenth of what a change for one subscriber costs.
+const DOZE_MAX: Duration = Duration::from_millis(5);
 /// Other tasks that have not run for so long are not about to.
 const ALONE_AFTER: Duration = Duration::from_millis(50);
 
