@@ -8,17 +8,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use crate::declare::Declare;
-use crate::exchange::{Change, ToData};
+use crate::exchange::ToData;
 use crate::fence::{Fence, Verdict};
 use crate::limits;
 use crate::machine::Now;
-use crate::names::{DataInfoId, Incarnation, NodeId};
+use crate::names::{Incarnation, NodeId};
 use crate::parcel::{Content, Parcel};
-use crate::publisher::Publishers;
 use crate::slots::{Slot, Table};
 use crate::tables::Seed;
 use crate::tombstones::Tombstones;
-use crate::version::DatumVersion;
 
 use super::departed::Departed;
 use super::digests::Walk;
@@ -130,48 +128,6 @@ impl Session {
                 out.push(Effect::FetchTable(node));
             }
         }
-    }
-
-    /// A list that subscribers here are shown changes. Whom it loses although a client here publishes it was taken back elsewhere, and that client's
-    /// connection is half-open. Nobody else may be left who knows that when the slot changes hands, so it is remembered as if it had been said here.
-    pub(super) fn note_taken_back(
-        &mut self,
-        now: Now,
-        data_info_id: &DataInfoId,
-        from: DatumVersion,
-        changes: &[Change],
-    ) {
-        let Some(cluster) = &mut self.cluster else {
-            return;
-        };
-        let mut lost = BTreeMap::new();
-        for change in changes {
-            match change {
-                Change::Removed(register_id) => {
-                    let order = self.registrations.confirmed(data_info_id, register_id);
-                    lost.extend(order.map(|order| (register_id, order)));
-                }
-                Change::Put(publisher) => drop(lost.remove(&publisher.register_id)),
-            }
-        }
-        if lost.is_empty() || self.interests.version(data_info_id) != Some(from) {
-            return;
-        }
-        for (register_id, order) in lost {
-            let removal = order.least_forbidding();
-            cluster
-                .removed
-                .bury(now.monotonic, data_info_id, register_id, removal);
-        }
-    }
-
-    /// Where to note who leaves the list of this service, and that list; nothing on a lone node, whose owner ends with its sessions.
-    pub(super) fn departed_from(
-        &mut self,
-        data_info_id: &DataInfoId,
-    ) -> Option<(&mut Departed, &Publishers)> {
-        let departed = &mut self.cluster.as_mut()?.departed;
-        Some((departed, self.interests.listed(data_info_id)?))
     }
 
     /// The streams of these slots begin anew.

@@ -32,7 +32,6 @@ impl Session {
             return;
         }
         cluster.digests.due = now.monotonic + limits::DIGESTS_EVERY;
-        cluster.departed.expire(now.monotonic);
         if self.meta.switch(Switch::SessionRenew) == Some(false) {
             return;
         }

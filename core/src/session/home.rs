@@ -165,10 +165,7 @@ impl Session {
                 to,
                 changes,
             } => {
-                self.note_taken_back(now, &data_info_id, from, &changes);
-                if let Some((departed, listed)) = self.departed_from(&data_info_id) {
-                    departed.on_changes(now.monotonic, &data_info_id, listed, &changes);
-                }
+                self.note_departures(now.monotonic, &data_info_id, from, &changes);
                 let needs = &mut self.interest_needs;
                 self.interests
                     .on_notice(now.monotonic, data_info_id, from..to, &changes, needs);
@@ -179,9 +176,7 @@ impl Session {
                 version,
                 publishers,
             } => {
-                if let Some((departed, listed)) = self.departed_from(&data_info_id) {
-                    departed.on_list(now.monotonic, &data_info_id, listed, &publishers);
-                }
+                self.note_missing_from(now.monotonic, &data_info_id, &publishers);
                 let needs = &mut self.interest_needs;
                 self.interests
                     .on_snapshot(data_info_id, version, publishers, needs);
