@@ -11,6 +11,8 @@ const RECORD_BYTES: usize = size_of::<Publisher>() + 16 + 8;
 const LISTED_BYTES: usize = 18;
 /// Its places at its session: with its service, and with its connection.
 pub(crate) const DECLARED_BYTES: usize = 76;
+/// That one was removed: in a table that is two thirds full, and in the order of age.
+pub(crate) const REMOVAL_BYTES: usize = 160;
 /// A subscriber, its group, and the places of that with service and connection.
 pub(crate) const SUBSCRIBER_BYTES: usize = 176;
 /// A service with its name, at owner and session.

@@ -158,6 +158,7 @@ stats! {
         /// Memory by what it is for, reckoned from how many there are of each. The program's own code counts with the first core.
         Gauge "memory_bytes" by "kind" {
             memory_publishers = "publishers",
+            memory_removals = "removals",
             memory_subscribers = "subscribers",
             memory_services = "services",
             memory_lists = "lists",

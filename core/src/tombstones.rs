@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use crate::limits;
 use crate::machine::Instant;
+use crate::memory;
 use crate::names::{DataInfoId, RegisterId};
 use crate::publisher::Order;
 use crate::tables::{Seed, Table};
@@ -104,6 +105,11 @@ impl Tombstones {
                 let (order, kept) = self.buried.get(grave)?;
                 (kept == until).then_some((&grave.0, &grave.1, *order))
             })
+    }
+
+    /// What they take in memory, with their names as if nobody else had those.
+    pub(crate) fn bytes(&self) -> usize {
+        self.by_age.len() * memory::REMOVAL_BYTES + self.name_bytes
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {

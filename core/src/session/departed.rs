@@ -116,6 +116,11 @@ impl Departed {
         gone.into_iter().filter_map(removal).collect()
     }
 
+    /// What they take in memory.
+    pub(super) fn bytes(&self) -> usize {
+        self.0.bytes()
+    }
+
     fn note(&mut self, now: Instant, service: &DataInfoId, publisher: &Publisher) {
         // Most never had a lower version. And the client of one that was awaited may count from one again.
         if publisher.order.version <= 1 || publisher.awaits_client() {

@@ -98,6 +98,9 @@ impl Session {
         let topics = self.pushes.topic_count() * memory::TOPIC_BYTES;
         let stats = &mut self.stats;
         stats.memory_publishers = declared as u64 + unshared(self.registrations.bytes() - declared);
+        let cluster = self.cluster.as_ref();
+        stats.memory_removals =
+            cluster.map_or(0, |it| it.removed.bytes() + it.departed.bytes()) as u64;
         stats.memory_subscribers =
             (stats.subscribers + stats.configurators) * memory::SUBSCRIBER_BYTES as u64;
         stats.memory_services = (topics + watched * memory::WATCHED_BYTES) as u64;

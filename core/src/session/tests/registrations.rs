@@ -336,6 +336,8 @@ fn memory_is_told_by_kind_and_is_none_when_all_have_gone() {
 
     node.close(subscriber, EndedBy::Peer);
     node.close(publisher, EndedBy::Peer);
+    node.settle();
+    assert!(node.stats().memory_removals > 0);
     node.pass(2 * limits::EMPTY_DATUM_KEPT);
     assert_eq!(node.stats().memory().find(|(_, bytes)| *bytes > 0), None);
 }
