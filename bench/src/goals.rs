@@ -13,6 +13,7 @@ use crate::args::{
 };
 use crate::host::Seats;
 use crate::report::{Bound, Goal, Measured, Report, median, rounded};
+use crate::steal::Steal;
 use crate::target::Kind;
 use crate::{
     apart, cores, curious, deaf, fanout, idle, interrupt, journal, nacos, neighbours, publish,
@@ -111,9 +112,11 @@ pub(crate) fn run(
     for (place, (what, step)) in STEPS.iter().enumerate() {
         interrupt::check()?;
         eprintln!("== {what} ({} of {})", place + 1, STEPS.len());
+        let steal = Steal::now();
         if let Err(error) = step(common, sizes, seats, report) {
             report.problem(format!("{what}: {error}"));
         }
+        steal.tell(what, report);
     }
     judge_fan_outs(common, sizes, report);
     judge_against_sofaregistry(common, sizes, report);

@@ -34,6 +34,7 @@ mod progress;
 mod publish;
 mod report;
 mod resends;
+mod steal;
 mod storm;
 mod target;
 mod timeline;
@@ -50,6 +51,7 @@ use args::{Args, Common, Scenario};
 use host::Seats;
 use peers::roster::Roster;
 use report::Report;
+use steal::Steal;
 
 fn main() -> ExitCode {
     let mut args = Args::parse();
@@ -74,12 +76,15 @@ fn measure(args: &Args) -> io::Result<bool> {
     host::pin(seats.client)?;
     let mut report = Report::new(environment, common.check);
     host::warn(seats, &mut report);
+    let steal = Steal::now();
     if let Err(error) = run(&args.scenario, common, seats, &mut report) {
         // What was measured before is still worth a look, but never a result.
         report.problem(format!("the run ended early: {error}"));
     }
     roster.tell(&mut report);
     report.fact("load_average_after", host::load_average());
+    report.fact("stolen_percent", steal.percent_since().into());
+    steal.tell("the whole run", &mut report);
     report.print();
     if let Some(path) = &common.json {
         report.write_json(path)?;
