@@ -102,10 +102,10 @@ fn a_full_server_tells_what_its_memory_is_for_and_loses_nobody_by_a_kill() {
     let kinds = tables["box: memory by kind, as the server tells it"]
         .as_array()
         .expect("rows");
-    assert!(
-        kinds.iter().all(|row| row["mib"].as_f64() > Some(0.0)),
-        "{kinds:?}"
-    );
+    let empty = kinds.iter().filter(|row| row["mib"].as_f64() <= Some(0.0));
+    let empty: Vec<_> = empty.map(|row| &row["kind"]).collect();
+    // Nobody leaves while the server is filled.
+    assert_eq!(empty, ["removals"], "{kinds:?}");
     assert!(tables["box: killed, and started again"][0]["publishers"].as_u64() >= Some(5_000));
 }
 
