@@ -290,6 +290,30 @@ fn every_path_of_the_code_map_exists() {
 }
 
 #[test]
+fn every_source_file_that_a_page_or_a_comment_names_exists() {
+    let is_of_path = |c: char| c.is_ascii_alphanumeric() || "_-./".contains(c);
+    let is_ours = |path: &&str| {
+        let folder = path.split_once('/').map(|(folder, _)| folder);
+        path.ends_with(".rs") && folder.is_some_and(|it| root().join(it).is_dir())
+    };
+    let mut faults = Vec::new();
+    for source in text_files() {
+        for (number, line) in source.lines() {
+            if !source.path.ends_with(".md") && !line.trim_start().starts_with("//") {
+                continue;
+            }
+            let words = line.split(|c| !is_of_path(c));
+            let named = words.map(|word| word.trim_end_matches('.')).filter(is_ours);
+            let missing = named.filter(|path| !root().join(path).exists());
+            let place = &source.path;
+            faults.extend(missing.map(|path| format!("{place}:{number}: {path} does not exist")));
+        }
+    }
+
+    tidy(faults);
+}
+
+#[test]
 fn the_gate_runs_the_very_test_command_of_the_readme() {
     let readme = read("README.md");
     let command = readme
