@@ -620,7 +620,7 @@ impl Machine for Session {
     fn handle_timeout(&mut self, now: Now, out: &mut Vec<Effect>) {
         self.compare_with_remote_owners(now);
         self.send_digests(now, out);
-        self.forget_departed(now.monotonic);
+        self.forget_removals(now.monotonic);
         self.registrations
             .handle_timeout(now, &mut self.registration_needs);
         self.perform_registration_needs(now, out);

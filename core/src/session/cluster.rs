@@ -11,7 +11,7 @@ use crate::declare::Declare;
 use crate::exchange::ToData;
 use crate::fence::{Fence, Verdict};
 use crate::limits;
-use crate::machine::Now;
+use crate::machine::{Instant, Now};
 use crate::names::{Incarnation, NodeId};
 use crate::parcel::{Content, Parcel};
 use crate::slots::{Slot, Table};
@@ -127,6 +127,14 @@ impl Session {
                 }
                 out.push(Effect::FetchTable(node));
             }
+        }
+    }
+
+    /// Forgets what an owner would have forgotten. It sets no time of its own: that of the digests comes often enough.
+    pub(super) fn forget_removals(&mut self, now: Instant) {
+        if let Some(cluster) = &mut self.cluster {
+            cluster.removed.expire(now);
+            cluster.departed.expire(now);
         }
     }
 
@@ -274,7 +282,6 @@ impl Session {
             let removed = &mut cluster.removed;
             // One that is told again may take out what another removal is still to take out: then nothing older may take its place.
             removal.order = removed.bury(now.monotonic, data_info_id, register_id, removal.order);
-            removed.expire(now.monotonic);
         }
         let slot = self.place.slot(message.data_info_id());
         out.extend(self.to_owner(slot, Content::ToData(message)));

@@ -72,13 +72,6 @@ impl Session {
             cluster.departed.on_list(now, service, listed, next);
         }
     }
-
-    /// Forgets whom an owner would have forgotten.
-    pub(super) fn forget_departed(&mut self, now: Instant) {
-        if let Some(cluster) = &mut self.cluster {
-            cluster.departed.0.expire(now);
-        }
-    }
 }
 
 impl Departed {
@@ -114,6 +107,10 @@ impl Departed {
         let removal =
             |id: &RegisterId| Some((service.clone(), id.clone(), self.0.find(service, id)?));
         gone.into_iter().filter_map(removal).collect()
+    }
+
+    pub(super) fn expire(&mut self, now: Instant) {
+        self.0.expire(now);
     }
 
     /// What they take in memory.
@@ -178,9 +175,7 @@ mod tests {
 
         assert_eq!(gone(&departed, &list[1..]), [("goes".to_owned(), 3)]);
         assert_eq!(gone(&departed, &[publisher("goes", 1)]), []);
-        departed
-            .0
-            .expire(Instant::default() + limits::TOMBSTONE_KEPT);
+        departed.expire(Instant::default() + limits::TOMBSTONE_KEPT);
         assert_eq!(gone(&departed, &[]), []);
     }
 

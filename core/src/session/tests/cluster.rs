@@ -1,10 +1,12 @@
 //! A session among others: what it tells whoever takes a slot over.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::node::{ZONE, asked, declared, service};
 use crate::declare::Declare;
 use crate::exchange::{Change, ToData, ToSession, Token};
+use crate::limits;
 use crate::link::Roles;
 use crate::machine::{Instant, Machine, Now};
 use crate::message::Boxes;
@@ -35,6 +37,7 @@ struct Among {
     row: Row,
     epoch: Epoch,
     life: Incarnation,
+    now: Now,
 }
 
 impl Among {
@@ -56,6 +59,7 @@ impl Among {
                 number: 1,
             },
             life: LIFE,
+            now: NOW,
         };
         let (table, mut out) = (among.table(), Vec::new());
         among.session.join(NOW, Seed(2), table, &mut out);
@@ -107,14 +111,24 @@ impl Among {
 
     fn hear(&mut self, event: Event) {
         let mut out = Vec::new();
-        self.session.handle(NOW, event, &mut out);
-        self.session.handle_timeout(NOW, &mut out);
+        self.session.handle(self.now, event, &mut out);
+        self.session.handle_timeout(self.now, &mut out);
         self.said.extend(out.into_iter().filter_map(|effect| {
             let Effect::ToNode { node, parcel } = effect else {
                 return None;
             };
             Some((node, parcel.content))
         }));
+    }
+
+    /// Nothing happens but what the session has set itself to do.
+    fn pass(&mut self, time: Duration) {
+        let end = self.now.monotonic + time;
+        while let Some(due) = self.session.next_timeout().filter(|due| *due <= end) {
+            self.now.monotonic = due.max(self.now.monotonic);
+            self.session.handle_timeout(self.now, &mut Vec::new());
+        }
+        self.now.monotonic = end;
     }
 
     /// The owner says something.
@@ -222,6 +236,20 @@ fn what_was_taken_back_elsewhere_is_told_to_the_next_owner() {
     );
     assert!(removed.forbids_late(claim.order));
     assert!(!removed.forbids_version_of(claim.order));
+}
+
+#[test]
+fn a_removal_is_forgotten_in_time_although_no_other_follows() {
+    let mut among = Among::publishing();
+    among.confirm();
+    among.lose();
+
+    among.pass(limits::TOMBSTONE_KEPT - limits::DIGESTS_EVERY);
+    assert!(among.session.gauge().memory_removals > 0);
+
+    among.pass(2 * limits::DIGESTS_EVERY);
+    assert_eq!(among.session.gauge().memory_removals, 0);
+    assert_eq!(among.declared_to_next().removed, []);
 }
 
 #[test]
