@@ -235,6 +235,8 @@ stats! {
         Counter "registrations_superseded_total" { refused_superseded }
         /// Registrations without effect because a newer one was held.
         Counter "registrations_stale_total" { registrations_stale }
+        /// Removals forgotten before their time because too many followed: an older registration that comes late may be shown again.
+        Counter "removals_forgotten_early_total" { removals_forgotten_early }
 
         /// Lists that would have lost most of what they showed to ends of connections, and were held.
         Counter "lists_protected_total" { lists_protected }

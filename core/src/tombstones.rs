@@ -20,6 +20,8 @@ pub(crate) struct Tombstones {
     name_bytes: usize,
     /// How many were forgotten: the number of the oldest that is left.
     forgotten: u64,
+    /// How many of those before their time.
+    forgotten_early: u64,
     /// The number of the last removal of each service.
     last: Table<DataInfoId, u64>,
 }
@@ -39,6 +41,7 @@ impl Tombstones {
             by_age: VecDeque::new(),
             name_bytes: 0,
             forgotten: 0,
+            forgotten_early: 0,
             last: seed.table(),
         }
     }
@@ -68,6 +71,7 @@ impl Tombstones {
         while self.by_age.len() > limits::TOMBSTONES_MAX
             || self.name_bytes > limits::TOMBSTONES_NAME_BYTES_MAX
         {
+            self.forgotten_early += 1;
             self.forget_oldest();
         }
         newest
@@ -110,6 +114,11 @@ impl Tombstones {
     /// What they take in memory, with their names as if nobody else had those.
     pub(crate) fn bytes(&self) -> usize {
         self.by_age.len() * memory::REMOVAL_BYTES + self.name_bytes
+    }
+
+    /// How many have made room for later ones.
+    pub(crate) fn forgotten_early(&self) -> u64 {
+        self.forgotten_early
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
@@ -181,7 +190,9 @@ mod tests {
             tombstones.bury(Instant::default(), &service(&name), &id, order(1));
         }
 
-        assert!((most / 2..=most).contains(&tombstones.all().count()));
+        let kept = tombstones.all().count();
+        assert!((most / 2..=most).contains(&kept));
+        assert_eq!(tombstones.forgotten_early(), (2 * most - kept) as u64);
         let last = RegisterId::new(&(2 * most - 1).to_string());
         assert!(tombstones.find(&service(&name), &last).is_some());
     }
@@ -228,5 +239,6 @@ mod tests {
         assert!(of(&tombstones, "b").is_empty());
         tombstones.expire(at(9) + limits::TOMBSTONE_KEPT);
         assert!(of(&tombstones, "a").is_empty() && tombstones.last.is_empty());
+        assert_eq!(tombstones.forgotten_early(), 0);
     }
 }

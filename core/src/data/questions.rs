@@ -57,6 +57,7 @@ impl Data {
         self.stats.memory_publishers =
             (self.stored.record_bytes() + self.stored.listed_bytes()) as u64;
         self.stats.memory_removals = self.tombstones.bytes() as u64;
+        self.stats.removals_forgotten_early = self.tombstones.forgotten_early();
         self.stats.memory_services = (self.datums.len() * memory::SERVICE_BYTES) as u64;
         self.stats.memory_buffers = self.journal.pending_bytes() as u64;
         self.stats.queue_changes = self.changed.len() as u64;

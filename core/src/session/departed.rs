@@ -109,6 +109,10 @@ impl Departed {
         gone.into_iter().filter_map(removal).collect()
     }
 
+    pub(super) fn forgotten_early(&self) -> u64 {
+        self.0.forgotten_early()
+    }
+
     pub(super) fn expire(&mut self, now: Instant) {
         self.0.expire(now);
     }

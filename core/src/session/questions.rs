@@ -85,6 +85,10 @@ impl Session {
         self.stats.queue_parked_requests =
             self.parked.iter().map(|parked| parked.len() as u64).sum();
         self.stats.queue_behind = self.pushes.behind() as u64;
+        if let Some(cluster) = &self.cluster {
+            self.stats.removals_forgotten_early =
+                cluster.removed.forgotten_early() + cluster.departed.forgotten_early();
+        }
         self.gauge_memory();
         &self.stats
     }
