@@ -1,7 +1,7 @@
 //! How many clients each session node should have: as many as the others that serve the same ones.
 //!
 //! A client asks for the list of servers every half a minute, and takes one of them at random when its connection ends. So those that have too few
-//! clients are named to everybody first, each time with one other, for the case that they fail; when all lists are as new, the others close
+//! clients are named to everybody first, each time with one other, for the case that they fail; when all lists are as new, each node closes
 //! so many connections that chance makes it even.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -83,29 +83,41 @@ pub struct Round {
     pub uneven_for: Duration,
 }
 
-/// Those that have fewer than the average, if any has so many more or fewer that it is not by chance.
+/// Those that have fewest, if any has so many more or fewer than the average that it is not by chance. No more of them than need be: each is sent
+/// as many clients as the first lacks.
 fn wanting(census: &Census) -> BTreeSet<NodeId> {
-    let all: u64 = census.values().map(|&(_, clients)| clients).sum();
-    let average = all / (census.len() as u64).max(1);
+    let mut nodes: Vec<_> = census.iter().map(|(&id, &(_, it))| (it, id)).collect();
+    nodes.sort_unstable();
+    let all: u64 = nodes.iter().map(|&(clients, _)| clients).sum();
+    let average = all / (nodes.len() as u64).max(1);
     let by_chance = (average / 20).max(3 * average.isqrt()).max(10);
-    let is_uneven = census
-        .values()
-        .any(|&(_, clients)| clients.abs_diff(average) > by_chance);
-    let has_few = census.iter().filter(|&(_, &(_, it))| it < average);
-    let has_few = has_few.map(|(&id, _)| id);
-    has_few.filter(|_| is_uneven).collect()
+    let is_near = |&(clients, _): &(u64, _)| clients.abs_diff(average) <= by_chance;
+    if nodes.iter().all(is_near) {
+        return BTreeSet::new();
+    }
+    let lacks = |place: usize| average.saturating_sub(nodes[place].0);
+    let are_enough = |&few: &usize| {
+        // The others share as many among them. What they lack beyond that, these get too much.
+        let share = lacks(0) / (nodes.len() - few) as u64;
+        let unserved = |place| lacks(place).saturating_sub(share);
+        let too_much = (few..nodes.len()).map(unserved).sum::<u64>() / (few as u64 + 1);
+        unserved(few).max(too_much) <= by_chance / 8
+    };
+    let few = (1..nodes.len()).find(are_enough).unwrap_or(0);
+    nodes[..few].iter().map(|&(_, id)| id).collect()
 }
 
 /// Which part of its clients a node gives away. Each goes to one of those that want clients, or with the same chance to one of the others.
 fn surplus(census: &Census, wanting: &BTreeSet<NodeId>, me: NodeId) -> Option<f64> {
-    let clients = |id: &NodeId| census[id].1 as f64;
-    let (nodes, few) = (census.len() as f64, wanting.len() as f64);
-    let average = census.keys().map(clients).sum::<f64>() / nodes;
-    let missing: f64 = wanting.iter().map(|id| average - clients(id)).sum();
-    let come_back = missing / few / (nodes - few);
-    let mine = census.get(&me).filter(|_| !wanting.contains(&me))?.1 as f64;
-    let part = (mine - average + come_back) / mine;
-    (part > 0.0).then(|| part.min(1.0))
+    let clients = || census.values().map(|&(_, clients)| clients);
+    let (mine, fewest) = (census.get(&me)?.1 as f64, clients().min()? as f64);
+    let average = clients().sum::<u64>() as f64 / census.len() as f64;
+    let given = match wanting.contains(&me) {
+        // It is sent as many as the one that has fewest.
+        true => mine - fewest,
+        false => mine - average + (average - fewest) / (census.len() - wanting.len()) as f64,
+    };
+    (given > 0.0).then(|| (given / mine).min(1.0))
 }
 
 #[cfg(test)]
@@ -151,6 +163,11 @@ mod tests {
                 1_000, 1_000, 1_000, 1_000, 1_000, 1_000, 1_000, 1_000, 1_000, 0,
             ],
             &[6_000, 0, 0, 0],
+            // One is a little below the average, as after restarts in order.
+            &[4_200, 1_800, 0],
+            &[1_100, 1_100, 1_100, 1_100, 1_100, 1_100, 1_000, 400, 0],
+            // What each of many lacks is as little as by chance, and all of it together is not.
+            &[[3_970].as_slice(), &[970; 99]].concat(),
         ] {
             let average = clients.iter().sum::<u64>() / clients.len() as u64;
             let after = after_a_round(clients);
@@ -159,6 +176,28 @@ mod tests {
                 .all(|it| it.abs_diff(average) <= average / 50 + 1);
             assert!(is_even, "{clients:?} became {after:?}");
         }
+    }
+
+    #[test]
+    fn one_round_makes_it_even_however_four_nodes_share_their_clients() {
+        let shares = || (0..=8_000).step_by(250);
+        let three =
+            shares().flat_map(|a| shares().flat_map(move |b| shares().map(move |c| [a, b, c])));
+        for [a, b, c] in three.filter(|it| it.iter().sum::<u64>() <= 8_000) {
+            let clients = [a, b, c, 8_000 - a - b - c];
+
+            let after = after_a_round(&clients);
+
+            let is_even = after.iter().all(|it| it.abs_diff(2_000) <= 40);
+            assert!(is_even, "{clients:?} became {after:?}");
+        }
+    }
+
+    #[test]
+    fn who_is_below_the_average_by_chance_is_not_named_first() {
+        let clients = [1_200, 1_200, 1_150, 1_000, 990, 980, 980, 500];
+
+        assert_eq!(wanting(&census(&clients)), BTreeSet::from([NodeId(7)]));
     }
 
     #[test]
@@ -191,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_wants_clients_gives_none() {
+    fn whoever_has_fewest_gives_none() {
         let mut balance = Balance::new(NodeId(2), PATIENCE);
         let uneven = census(&[3_000, 3_000, 0]);
 
