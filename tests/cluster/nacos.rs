@@ -346,42 +346,54 @@ fn nodes_of(cluster: &Cluster) -> Vec<Rollcall> {
 }
 
 /// Asks one of these nodes after the other, as clients do that speak HTTP.
-struct Anyone<'a> {
-    nodes: &'a [Rollcall],
+#[derive(Clone)]
+struct Anyone {
+    nodes: Vec<std::net::SocketAddr>,
     asked: Cell<usize>,
 }
 
-impl<'a> Anyone<'a> {
-    fn of(nodes: &'a [Rollcall]) -> Self {
+impl Anyone {
+    fn of(nodes: &[Rollcall]) -> Self {
+        let nodes = nodes.iter().map(Rollcall::nacos).collect();
         let asked = Cell::default();
         Self { nodes, asked }
     }
 
     fn ask(&self, method: &str, what: &str, port: u16) -> http::Reply {
-        let node = &self.nodes[self.asked.get() % self.nodes.len()];
+        let node = self.nodes[self.asked.get() % self.nodes.len()];
         self.asked.set(self.asked.get() + 1);
         let timeouts = "preserved.heart.beat.timeout%3D3000%2Cpreserved.ip.delete.timeout%3D6000";
         let path = format!(
             "/nacos/v1/ns/instance{what}?serviceName=shop&ip=10.0.0.1&port={port}&metadata={timeouts}"
         );
-        http::request(node.nacos(), method, &path, None)
+        http::request(node, method, &path, None)
     }
 
     /// Has all instances beat for so long, and sees at every node that each of them is there.
+    ///
+    /// Each beats by itself, as clients do: while slots change hands an answer takes half a second, and a few in a row are a silence too long.
     fn beat(&self, during: Duration) {
         let began = Instant::now();
-        while began.elapsed() < during {
+        std::thread::scope(|scope| {
             for port in PORTS {
-                if self.ask("PUT", "/beat", port).json()["code"] == UNKNOWN {
-                    assert_eq!(self.ask("POST", "", port).body, "ok");
-                }
-                let list = self.ask("GET", "/list", port).json();
+                let client = self.clone();
+                scope.spawn(move || {
+                    while began.elapsed() < during {
+                        if client.ask("PUT", "/beat", port).json()["code"] == UNKNOWN {
+                            assert_eq!(client.ask("POST", "", port).body, "ok");
+                        }
+                        std::thread::park_timeout(Duration::from_millis(300));
+                    }
+                });
+            }
+            while began.elapsed() < during {
+                let list = self.ask("GET", "/list", 80).json();
                 let hosts = list["hosts"].as_array().expect("a list");
                 assert_eq!(hosts.len(), PORTS.len(), "{:?}: {list}", began.elapsed());
                 assert!(hosts.iter().all(|host| host["healthy"] == true), "{list}");
+                std::thread::park_timeout(Duration::from_millis(25));
             }
-            std::thread::park_timeout(Duration::from_millis(300));
-        }
+        });
     }
 }
 
