@@ -101,6 +101,7 @@ fn wanting(census: &Census) -> BTreeSet<NodeId> {
         let share = lacks(0) / (nodes.len() - few) as u64;
         let unserved = |place| lacks(place).saturating_sub(share);
         let too_much = (few..nodes.len()).map(unserved).sum::<u64>() / (few as u64 + 1);
+        // Chance comes on top of it, and both together must not make another round.
         unserved(few).max(too_much) <= by_chance / 8
     };
     let few = (1..nodes.len()).find(are_enough).unwrap_or(0);
