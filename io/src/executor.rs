@@ -108,6 +108,11 @@ pub fn plan_cores(cores: Option<usize>, cpus: &Cpus) -> Result<Vec<Seat>, StartE
     seats.take(cores).enumerate().map(seat).collect()
 }
 
+/// The name of the runtime that the executors run on, for status output and metrics.
+pub fn runtime_name() -> &'static str {
+    "io_uring"
+}
+
 /// A CPU that none of so many data cores has, for an executor beside them.
 pub fn spare_cpu(cores: usize, cpus: &Cpus) -> Option<usize> {
     match cpus.quota {

@@ -1,0 +1,1 @@
+//! Text that clients supply never ends a node.

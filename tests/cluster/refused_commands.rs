@@ -1,0 +1,1 @@
+//! A refused command fails and prints nothing to standard output.

@@ -1,0 +1,1 @@
+//! What earlier releases accepted and stored keeps working.
