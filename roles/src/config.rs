@@ -41,7 +41,7 @@ pub use log::{LogConfig, LogFilter, LogFormat};
 pub use masked::MaskedString;
 pub use meta::MetaConfig;
 pub use nacos::NacosConfig;
-pub use node::{Cores, NodeConfig, Transport};
+pub use node::{Cores, NodeConfig, Runtime, Transport};
 pub use session::{CLIENT_PORT, SessionConfig};
 pub use settings::{FlagValue, Settings};
 pub use tls::{Demand, TlsConfig};

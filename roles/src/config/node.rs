@@ -21,6 +21,8 @@ pub struct NodeConfig {
     /// quota leave. Range: 1 to 256; more than there are CPUs is allowed and only useful in tests. Each core costs two
     /// threads and about 5 MB; more cores serve more connections, one is enough for some 100,000 idle ones.
     pub cores: Cores,
+    /// The I/O runtime of all threads.
+    pub runtime: Runtime,
     /// How bytes reach the cores: `"auto"`, `"ring"` or `"plain"`. Default: `"auto"`, which takes the ring where the
     /// kernel has it (Linux 6.1) and says so in the log where not. `"ring"` refuses to start without it; `"plain"` is
     /// about a third slower and needs no more than Linux 5.8.
@@ -51,8 +53,9 @@ pub struct NodeConfig {
 
 impl NodeConfig {
     pub(super) fn read(settings: &mut Settings) -> Self {
-        Self {
+        let node = Self {
             cores: settings.parsed("node", "cores", Cores::All, "must be \"all\" or a number from 1 to 256"),
+            runtime: settings.parsed("node", "runtime", Runtime::Auto, "must be auto, io_uring or epoll"),
             transport: settings.parsed("node", "transport", Transport::Auto, "must be auto, ring or plain"),
             data_center: name(settings, "data_center", DEFAULT_DATA_CENTER),
             zone: name(settings, "zone", DEFAULT_ZONE),
@@ -67,7 +70,12 @@ impl NodeConfig {
                 .map(|name| name.0),
             roles: settings.parsed("node", "roles", Roles::ALL, "must be a list of session, data and meta"),
             data_dir: settings.parsed::<Folder>("node", "data_dir", Folder("rollcall.data".into()), "must be a path").0,
+        };
+        if node.runtime == Runtime::Epoll && node.transport == Transport::Ring {
+            let conflict = "[node] transport = ring needs io_uring, but [node] runtime = epoll: set one of them to auto";
+            settings.clash(conflict.to_owned());
         }
+        node
     }
 }
 
@@ -125,6 +133,31 @@ impl Serialize for Cores {
         match self {
             Self::All => serializer.serialize_str("all"),
             Self::Count(count) => serializer.serialize_u16(count.get()),
+        }
+    }
+}
+
+/// The I/O runtime that a node uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Runtime {
+    /// `io_uring` if the kernel allows it and the locked-memory limit is high enough, otherwise epoll.
+    Auto,
+    /// `io_uring`; the node refuses to start without it.
+    IoUring,
+    /// epoll; the node never uses `io_uring`.
+    Epoll,
+}
+
+impl FromStr for Runtime {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Self, ()> {
+        match text {
+            "auto" => Ok(Self::Auto),
+            "io_uring" => Ok(Self::IoUring),
+            "epoll" => Ok(Self::Epoll),
+            _ => Err(()),
         }
     }
 }
