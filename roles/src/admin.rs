@@ -259,6 +259,7 @@ impl Admin {
             Endpoint::Backup => Ok(backup::show(&**node)),
             Endpoint::Centers => Ok(centers::list(&**node)),
             Endpoint::Keys => Ok(keys::list(&**node)),
+            Endpoint::Root => Ok(console::redirect(console::ROOT)),
             Endpoint::Console(page) => console::answer(&self.visit(&asked), page).await,
             Endpoint::SignIn => self.sign_in(role, &asked),
             Endpoint::SignOut => signing::sign_out(&asked),

@@ -4,6 +4,7 @@
 //! works but that. Nothing comes from elsewhere, and no script or style stands in a page: what others have named is text in it, whatever it says. Who
 //! may see and change what is decided where it is for everybody, in [`crate::admin`].
 
+mod address;
 mod chronicle;
 mod cluster;
 mod connections;
@@ -32,13 +33,14 @@ use crate::admin::Node;
 use crate::admin::params::Params;
 use crate::admin::reply::{Problem, typed};
 
+pub(crate) use address::url;
 pub(crate) use chronicle::{Changed, Chronicle, keep};
 pub(crate) use deeds::{Deed, done};
 pub(crate) use overview::STAGES;
 pub(crate) use survey::{Survey, answer as answer_survey, everywhere};
 
 /// Where all of it is.
-const ROOT: &str = "/console";
+pub(crate) const ROOT: &str = "/console";
 /// Nothing but what this node serves, and nobody else's page around it.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'";

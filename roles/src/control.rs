@@ -23,7 +23,7 @@ use rollcall_core::names::{CoreId, DataInfoId, NodeId};
 use rollcall_core::query::{Answer, Counts, Order, Query};
 use rollcall_core::slots::{Change, NodeState, Row, Slot};
 use rollcall_io::clock::Clock;
-use rollcall_io::executor::{Bell, rt};
+use rollcall_io::executor::{self, Bell, rt};
 use rollcall_io::interfaces;
 use rollcall_io::links::Local;
 use rollcall_io::mesh::{Mesh, Place};
@@ -647,6 +647,8 @@ pub(crate) fn facts(
             }),
         started_ms: Clock::now().wall_ms,
         troubles: Vec::new(),
+        warnings: config.warnings().into(),
+        runtime: executor::runtime_name(),
         others: Vec::new(),
         raft: None,
         cluster,

@@ -75,6 +75,9 @@ fn about_the_node(text: &mut Exposition, facts: &Facts, push_stopped: bool, answ
         concat!("version=\"", env!("CARGO_PKG_VERSION"), "\""),
         1,
     );
+    let help = "Always 1. The label names the I/O runtime in use: io_uring or epoll.";
+    text.family("runtime_info", help, "gauge");
+    text.sample("runtime_info", &format!("runtime=\"{}\"", facts.runtime), 1);
     text.family(
         "start_time_seconds",
         "When the process started, in seconds since 1970.",
@@ -222,6 +225,8 @@ mod tests {
             advertise: None,
             started_ms: 1_500,
             troubles: Vec::new(),
+            warnings: [].into(),
+            runtime: "io_uring",
             welcome: Welcome::default(),
             others: Vec::new(),
             raft: None,
@@ -257,6 +262,7 @@ mod tests {
             "rollcall_connections_closed_total{reason=\"idle\"} 1",
             "rollcall_core_connections_closed_total{core=\"1\",reason=\"idle\"} 0",
             "rollcall_start_time_seconds 1.5",
+            "rollcall_runtime_info{runtime=\"io_uring\"} 1",
             "rollcall_http_requests_total{role=\"session\",status=\"200\"} 7",
         ] {
             assert!(text.lines().any(|known| known == line), "{line}");

@@ -34,6 +34,7 @@ use crate::clock;
 use crate::cluster::Cluster;
 use crate::config::{Config, Cores, Journal, Transport};
 use crate::connections::ConnectionLog;
+use crate::console;
 use crate::control::{self, Control};
 use crate::dns::{self, Dns};
 use crate::driver::{Driver, Links};
@@ -613,7 +614,7 @@ async fn serve(served: Served, mut bell: Bell) -> Result<Vec<RunningCore>, Start
         root,
         ..Access::of(&config)
     };
-    let servers = serve_http(access, &control, (http, to_clients))?;
+    let servers = serve_http((access, &config), &control, (http, to_clients))?;
     let can_serve = match &member {
         Some(member) => member.in_step(&mut signals).await,
         None => true,
@@ -641,7 +642,7 @@ async fn serve(served: Served, mut bell: Bell) -> Result<Vec<RunningCore>, Start
 }
 
 fn serve_http(
-    access: Access,
+    (access, config): (Access, &Config),
     control: &Rc<Control>,
     (http, mut to_clients): (Vec<(Role, Vec<HttpListener>)>, Option<Passage>),
 ) -> Result<Vec<HttpServer>, StartError> {
@@ -656,6 +657,10 @@ fn serve_http(
             .map_err(StartError::unavailable)?;
         for address in server.addresses() {
             tracing::info!(role = role.as_str(), protocol = "http", %address, "listening");
+        }
+        if let (Role::Session, Some(address)) = (role, server.addresses().next()) {
+            let url = console::url(address, config.node.advertise.as_ref(), config.tls.http);
+            tracing::info!(%url, "web console available");
         }
         servers.push(server);
     }

@@ -21,6 +21,7 @@ pub(super) async fn show(node: &dyn Node) -> Response {
         let counts = gather::counts(node).await.ok();
         let alone = json!({
             "cluster": null, "troubles": facts.troubles,
+            "runtime": facts.runtime, "warnings": &*facts.warnings,
             "nodes": [{ "version": env!("CARGO_PKG_VERSION"), "roles": facts.roles.to_string(), "counts": counts.map(served) }],
         });
         return reply::json(&alone);
@@ -53,6 +54,8 @@ pub(super) async fn show(node: &dyn Node) -> Response {
         "inStep": cluster.is_in_step,
         "raft": health,
         "troubles": facts.troubles,
+        "runtime": facts.runtime,
+        "warnings": &*facts.warnings,
         "slots": cluster.slots.as_ref().map(|slots| json!({
             "count": slots.count, "moving": slots.moving, "incomplete": slots.incomplete,
             "notLevel": slots.not_level, "short": slots.short, "copies": slots.copies,

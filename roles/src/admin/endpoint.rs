@@ -25,6 +25,7 @@ pub(super) enum Endpoint {
     Backup,
     Centers,
     Keys,
+    Root,
     Console(Page),
     SignIn,
     SignOut,
@@ -84,7 +85,8 @@ impl Endpoint {
                 | Self::Links
                 | Self::Cluster
                 | Self::Slot
-                | Self::Console(_)
+                | Self::Root
+| Self::Console(_)
                 | Self::SignIn
                 | Self::SignOut
                 // Without them a cluster that lost its meta nodes could not begin to serve.

@@ -122,6 +122,8 @@ pub(super) fn with_cores(cores: Vec<FakeCore>) -> FakeNode {
         advertise: None,
         started_ms: 1_795_364_900_000,
         troubles: Vec::new(),
+        warnings: [].into(),
+        runtime: "io_uring",
         welcome: Welcome::AsOthers,
         others: Vec::new(),
         raft: None,

@@ -146,6 +146,10 @@ pub struct Facts {
     pub started_ms: u64,
     /// What is wrong with it, though it serves.
     pub troubles: Vec<String>,
+    /// Settings that are accepted but risky or deprecated. They do not affect health.
+    pub warnings: Arc<[String]>,
+    /// The I/O runtime in use: `io_uring` or `epoll`.
+    pub runtime: &'static str,
     /// How much it wants clients beside the others.
     pub welcome: Welcome,
     /// The other nodes of the cluster.

@@ -557,7 +557,10 @@ mod tests {
 
         assert_eq!(endpoint(Role::Data, &Method::GET, "/health/check/"), health);
         assert_eq!(endpoint(Role::Data, &Method::GET, "/health/check//"), None);
-        assert_eq!(endpoint(Role::Data, &Method::GET, "/"), None);
+        assert_eq!(
+            endpoint(Role::Data, &Method::GET, "/"),
+            Some(Endpoint::Root)
+        );
     }
 
     #[test]

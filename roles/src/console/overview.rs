@@ -39,6 +39,7 @@ pub(super) async fn page(visit: &Visit<'_>) -> Markup {
         h1.unseen { "Overview" }
         (parts::live(3, html! {
             (health(visit, &facts, cluster.as_ref(), &nodes))
+            (warnings(&facts.warnings))
             @if let Some(stats) = &stats { (tiles(stats, &nodes)) }
             (plot::lately(&visit.chronicle.borrow(), now.as_ref()))
             @if let Some(cluster) = &cluster { (cluster::show(visit, cluster, &nodes)) }
@@ -85,9 +86,17 @@ fn health(
             @if let Some(node) = name { b { (node.name) } " in " b { (cluster.map_or("", |it| &it.name)) } " · " }
             (facts.data_center) " · " (facts.zone) " · " (facts.roles.to_string().replace(',', ", "))
             " · " (facts.cores) @if facts.cores == 1 { " core" } @else { " cores" }
-            " · up " (up) " · version " (env!("CARGO_PKG_VERSION"))
+            " · " (facts.runtime) " · up " (up) " · version " (env!("CARGO_PKG_VERSION"))
         }
     } }
+}
+
+/// A banner with the configuration warnings of this node, if it has any.
+fn warnings(warnings: &[String]) -> Markup {
+    html! { @if !warnings.is_empty() { section.warnings {
+        h2 { "Configuration warnings" }
+        ul { @for warning in warnings { li { (warning) } } }
+    } } }
 }
 
 /// How many there are of everything: of the cluster, as far as its nodes told.

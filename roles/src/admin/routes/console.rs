@@ -35,6 +35,7 @@ const fn deed(deed: Deed, what: Change) -> [Route; 2] {
 }
 
 pub(super) static PAGES: &[Route] = &[
+    vital("/", Makes::Anything, Endpoint::Root),
     page("/console", Page::Overview),
     page("/console/services", Page::Services),
     page("/console/service", Page::Service),

@@ -57,3 +57,37 @@ fn who_is_not_ready_says_so_with_500_and_503() {
             .is_ok("text/plain", "ok")
     );
 }
+
+#[test]
+fn the_runtime_and_warnings_are_reported_without_affecting_health() {
+    let node = golden();
+    let port = Port::of(&node, SESSION);
+    assert_eq!(port.get("/api/cluster").json()["warnings"], json!([]));
+    assert!(!port.get("/console").body.contains("Configuration warnings"));
+
+    node.facts.borrow_mut().runtime = "epoll";
+    node.facts.borrow_mut().warnings = ["<bolt> is open".to_owned()].into();
+
+    let cluster = port.get("/api/cluster").json();
+    assert_eq!(cluster["runtime"], "epoll");
+    assert_eq!(cluster["warnings"], json!(["<bolt> is open"]));
+    let page = port.get("/console").body;
+    assert!(page.contains("<li>&lt;bolt&gt; is open</li>"), "{page}");
+    assert!(page.contains(" · epoll · ") && page.contains("health well"));
+    let metrics = port.get("/metrics").body;
+    assert!(metrics.contains("rollcall_runtime_info{runtime=\"epoll\"} 1\n"));
+    assert!(port.get("/readyz").is_ok("text/plain", "ok"));
+}
+
+#[test]
+fn the_root_path_redirects_to_the_console_on_every_port_even_while_starting() {
+    let node = golden();
+    for phase in [Phase::Starting, Phase::Serving] {
+        node.facts.borrow_mut().phase = phase;
+        for role in [SESSION, META, DATA] {
+            let seen = Port::of(&node, role).get("/");
+            assert_eq!(seen.status, StatusCode::SEE_OTHER);
+            assert_eq!(seen.headers["location"], "/console");
+        }
+    }
+}
