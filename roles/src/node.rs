@@ -56,7 +56,7 @@ use crate::tls::Tls;
 const HTTP_PATIENCE: Duration = Duration::from_millis(500);
 
 /// What is to be done about a meta node that was lost when its cluster was begun anew.
-const OUTLIVED: &str = "the cluster was begun anew without this meta node (`rollcall meta recover`): start it with an empty data directory, and it joins anew";
+const OUTLIVED: &str = "the cluster was recovered without this meta node (`rollcall meta recover`); restart it with an empty data directory to rejoin";
 
 /// How often a start looks for signals while its cores read their journals.
 const LOOK_FOR_SIGNALS: Duration = Duration::from_millis(100);
@@ -132,7 +132,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
     let raft = raft.transpose().map_err(StartError::Unavailable)?.flatten();
     let started = start_cores(&plan, seats, ports.clients, meshes, &mut signals)?;
     let Some((mut cores, gates)) = started else {
-        tracing::info!("stopped while starting");
+        tracing::info!("stopped during startup");
         return Ok(());
     };
     if let Some(cluster) = &mut cluster {
@@ -161,7 +161,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
     cores.extend(served?);
     for core in cores {
         let ended = core.join();
-        ended.map_err(|_| StartError::Internal("a core has ended with a panic".to_owned()))?;
+        ended.map_err(|_| StartError::Internal("a core panicked".to_owned()))?;
     }
     tracing::info!("stopped");
     Ok(())
@@ -197,7 +197,7 @@ fn transport(wanted: Transport) -> Result<TransportKind, StartError> {
     match (wanted, host.ring_refused) {
         (Transport::Plain, _) => Ok(TransportKind::Plain),
         (Transport::Ring, Some(refused)) => {
-            let advice = "use transport = \"auto\" to do without it";
+            let advice = "set [node] transport = \"auto\" to fall back to the plain transport";
             Err(StartError::Unavailable(format!("{refused}; {advice}")))
         }
         (Transport::Auto, Some(refused)) => {
@@ -257,10 +257,10 @@ fn tell_of(directory: &DataDirectory, operators_lost: bool) {
     let path = directory.path().display();
     if let Some(mode) = directory.is_open_to_others() {
         let mode = format!("{mode:o}");
-        tracing::warn!(directory = %path, mode, "others can read what clients publish here: chmod 700");
+        tracing::warn!(directory = %path, mode, "the data directory is readable by other users; run chmod 700 on it");
     }
     if operators_lost {
-        tracing::error!(directory = %path, "operators.redb is gone: nothing counts of what operators had set (switches, blacklist, persistent data, clients off)");
+        tracing::error!(directory = %path, "operators.redb is missing: admin settings (switches, blacklist, persistent data, disabled clients) are lost; restore a backup with `rollcall restore`");
     }
 }
 
@@ -439,7 +439,7 @@ fn wait_for_one(
         match readiness.recv_timeout(LOOK_FOR_SIGNALS) {
             Ok(said) => return said.map(Some),
             Err(mpsc::RecvTimeoutError::Disconnected) => {
-                let ended = "a core ended while starting".to_owned();
+                let ended = "a core exited during startup".to_owned();
                 return Err(StartError::Internal(ended));
             }
             Err(mpsc::RecvTimeoutError::Timeout) => {}
@@ -523,7 +523,7 @@ async fn prepare_core(
     );
     let net = net.map_err(|error| {
         StartError::Unavailable(format!(
-            "no network ring: {error}; raise the limits of open files and locked memory"
+            "cannot set up network I/O: {error}; raise the limits on open files and locked memory"
         ))
     })?;
     let links = plan.local.as_ref();
@@ -539,13 +539,13 @@ async fn prepare_core(
     );
     match driver.prepare(bell).await {
         Some(failure) if journals.must_move() => Err(StartError::Unavailable(format!(
-            "the journal cannot be rewritten for another number of cores: {failure}; make room, or start with as many cores as before"
+            "cannot rewrite the journal for a different number of cores: {failure}; free disk space, or start with the previous number of cores"
         ))),
         Some(failure) => {
             tracing::error!(
                 core = seat.core.0,
                 reason = failure,
-                "journal degraded, serving without it"
+                "journal degraded; serving without persistence"
             );
             Ok(driver)
         }
