@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::names::{DataInfoId, RegisterId, Uuid};
@@ -10,22 +10,40 @@ use crate::publisher::Publisher;
 use crate::version::DatumVersion;
 
 /// A service and who provides it, by zone and then by id.
-#[derive(Serialize)]
+#[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct List<'a> {
-    service: &'a str,
-    instance_id: &'a str,
-    group: &'a str,
+pub struct List<'a> {
+    #[serde(borrow)]
+    service: Cow<'a, str>,
+    #[serde(borrow)]
+    instance_id: Cow<'a, str>,
+    #[serde(borrow)]
+    group: Cow<'a, str>,
     /// As text: it has more digits than numbers in JavaScript.
-    version: String,
-    providers: Vec<Provider<'a>>,
+    pub version: String,
+    /// One entry for each published value.
+    #[serde(borrow)]
+    pub providers: Vec<Provider<'a>>,
 }
 
-#[derive(Serialize)]
-struct Provider<'a> {
-    value: Cow<'a, str>,
-    zone: &'a str,
-    app: &'a str,
+/// One published value.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Provider<'a> {
+    /// The publisher's text.
+    #[serde(borrow)]
+    pub value: Cow<'a, str>,
+    /// The publisher's zone.
+    #[serde(borrow)]
+    pub zone: Cow<'a, str>,
+    #[serde(borrow)]
+    app: Cow<'a, str>,
+}
+
+impl<'a> List<'a> {
+    /// Decodes a push body, the only form in which a list travels from its home core to its readers. Published values are not interpreted.
+    pub fn decode(body: &'a [u8]) -> Option<Self> {
+        serde_json::from_slice(body).ok()
+    }
 }
 
 /// The whole list.
@@ -38,14 +56,14 @@ pub fn encode<'a>(
         let texts = publisher.boxes.texts().flatten();
         texts.map(|text| Provider {
             value: text.to_string_lossy().into_owned().into(),
-            zone: &publisher.zone,
-            app: &publisher.app,
+            zone: Cow::Borrowed(&publisher.zone),
+            app: Cow::Borrowed(&publisher.app),
         })
     });
     let list = List {
-        service: service.data_id(),
-        instance_id: service.instance_id(),
-        group: service.group(),
+        service: service.data_id().into(),
+        instance_id: service.instance_id().into(),
+        group: service.group().into(),
         version: version.number().to_string(),
         providers: providers.collect(),
     };

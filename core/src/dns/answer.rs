@@ -361,7 +361,7 @@ mod tests {
     }
 
     fn told(kind: RecordType, zone: Option<&str>, turn: usize) -> Vec<String> {
-        let providers = Providers::read(LIST);
+        let providers = Providers::read(LIST).expect("a list");
         let [near, far] = providers.by_distance(zone);
         let answer = Answer::of_providers(kind, [&near, &far], &terms());
         let message = answered(&answer, &ask("a.Rollcall.", kind, Some(1232)), turn);
@@ -419,7 +419,7 @@ mod tests {
         let asked = ask("a.rollcall.", RecordType::A, None);
         let service = DataInfoId::new("a", "", "");
         let nobody = plain::encode(&service, DatumVersion::new(7), std::iter::empty());
-        let nobody = Providers::read(&nobody);
+        let nobody = Providers::read(&nobody).expect("a list");
         let [near, far] = nobody.by_distance(None);
 
         let no_name = answered(&Answer::no_name(&terms()), &asked, 0);

@@ -163,7 +163,7 @@ fn labels_of(data_id: &str) -> Vec<String> {
     }
     labels.push(write(&data_id[begun..]));
     for label in &mut labels {
-        if label.as_bytes()[0] == MARK {
+        if label.starts_with(char::from(MARK)) {
             label.replace_range(..1, "--5f");
         }
     }
@@ -302,5 +302,14 @@ mod tests {
             assert!(!name.to_ascii().starts_with('-'), "{name}");
         }
         assert_eq!(asked("10-0-0--ip.rollcall."), Some(Meaning::Nothing));
+    }
+
+    #[test]
+    fn a_service_with_an_empty_data_id_is_named_by_its_hash() {
+        let service = DataInfoId::new("", "", "");
+
+        let name = spell(&service, &domain());
+
+        assert_eq!(name.to_ascii(), hash(&service) + "--hash.rollcall.");
     }
 }

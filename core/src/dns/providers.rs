@@ -1,12 +1,11 @@
 //! Who provides a service, as DNS can tell it: read from the JSON that is made once for all who are no client of a registry.
 
-use std::borrow::Cow;
 use std::net::IpAddr;
 
 use hickory_proto::rr::Name;
-use serde::Deserialize;
 
 use crate::nacos::Instance;
+use crate::plain;
 
 /// So much of a provider's weight is 1 to whoever reads SRV.
 const WEIGHTS_EACH: f64 = 10.0;
@@ -34,25 +33,13 @@ pub(super) enum Host {
     Called(Name),
 }
 
-#[derive(Deserialize)]
-struct List<'a> {
-    #[serde(borrow)]
-    providers: Vec<Told<'a>>,
-}
-
-#[derive(Deserialize)]
-struct Told<'a> {
-    #[serde(borrow)]
-    value: Cow<'a, str>,
-    #[serde(borrow)]
-    zone: Cow<'a, str>,
-}
-
 impl Providers {
-    /// Those of this list ([`crate::plain`]) that take calls.
-    pub fn read(json: &[u8]) -> Self {
-        let list: List<'_> = serde_json::from_slice(json).expect("our own JSON");
-        Self(list.providers.iter().filter_map(Provider::of).collect())
+    /// The providers in a push body ([`crate::plain`]) that accept calls. `None` if the body is not a list.
+    pub fn read(json: &[u8]) -> Option<Self> {
+        let list = plain::List::decode(json)?;
+        Some(Self(
+            list.providers.iter().filter_map(Provider::of).collect(),
+        ))
     }
 
     /// Those of this zone, and the others.
@@ -67,7 +54,7 @@ impl Providers {
 
 impl Provider {
     /// Nothing of whoever takes no calls at the time.
-    fn of(told: &Told<'_>) -> Option<Self> {
+    fn of(told: &plain::Provider<'_>) -> Option<Self> {
         let text = &*told.value;
         let instance = Instance::parse(text);
         let takes_calls = |it: &Instance| it.healthy && it.enabled && it.weight > 0.0;

@@ -294,7 +294,8 @@ impl Conversation {
             let is_over = frame.stream != 0 && frame.stream <= self.last;
             return is_over.then_some(()).ok_or(Fault::Protocol);
         };
-        call.taken += len;
+        // Frames that end the call never reset this count, and a client can repeat them.
+        call.taken = call.taken.saturating_add(len);
         if call.taken >= limits::GRPC_WINDOW_BYTES / 2 && !frame.ends() {
             frame::window(frame.stream, std::mem::take(&mut call.taken), out);
         }

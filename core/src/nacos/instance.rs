@@ -366,4 +366,22 @@ mod tests {
             assert!(serde_json::from_str::<Instance>(json).is_err(), "{json}");
         }
     }
+
+    #[test]
+    fn no_metadata_key_has_a_meaning_to_the_json_parser() {
+        for key in [
+            "$serde_json::private::RawValue",
+            "$serde_json::private::Number",
+        ] {
+            let nested = format!(r#"{{"{key}":"1"}}"#);
+            let metadata = format!(r#"{{"{key}":"x","nested":{nested}}}"#);
+            let expected = [(key, "x"), ("nested", &nested)];
+            let expected = expected.map(|(key, value)| (key.to_owned(), value.to_owned()));
+
+            let in_json = instance(&format!(r#"{{"ip":"a","port":1,"metadata":{metadata}}}"#));
+
+            assert_eq!(metadata_of(&metadata), Ok(expected.to_vec()));
+            assert_eq!(in_json.metadata, expected.into());
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! A service as Nacos clients see it: encoded once per version and choice, shared by all who are told.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -15,6 +16,8 @@ use super::{GROUPED, Instance, Settings, Worlds};
 const CACHE_MS: u32 = 10_000;
 /// The bits of a version that tell owners apart: without them a number stays exact in JavaScript for sixty years.
 const OWNERSHIP_BITS: u32 = 3;
+/// Precedes the last field of a service. No string contains these bytes, because JSON escapes its quotes.
+const HOSTS_FIELD: &[u8] = b",\"hosts\":";
 
 /// Which instances of a service a client wants to see; those that do not want to be called it never sees.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -57,26 +60,36 @@ struct ServiceInfo<'a> {
     all_ips: bool,
     reach_protection_threshold: bool,
     valid: bool,
+    /// Must stay the last field: see [`hosts`].
     hosts: Vec<Host<'a>>,
 }
 
-#[derive(Serialize)]
+/// An instance in the list of a service.
+#[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Host<'a> {
-    instance_id: String,
-    ip: &'a str,
-    port: u16,
-    weight: f64,
-    healthy: bool,
+pub struct Host<'a> {
+    /// Address, cluster and service, joined by `#`.
+    pub instance_id: String,
+    /// IP address or host name.
+    pub ip: Cow<'a, str>,
+    /// Port.
+    pub port: u16,
+    /// Relative share of the calls.
+    pub weight: f64,
+    /// Health after the protection threshold is applied.
+    pub healthy: bool,
     enabled: bool,
     ephemeral: bool,
-    cluster_name: &'a str,
-    service_name: &'a str,
-    metadata: &'a BTreeMap<String, String>,
+    /// Cluster within the service.
+    pub cluster_name: Cow<'a, str>,
+    /// `group@@service`.
+    pub service_name: Cow<'a, str>,
+    /// The publisher's keys and values.
+    pub metadata: Cow<'a, BTreeMap<String, String>>,
     instance_heart_beat_interval: u32,
     instance_heart_beat_time_out: u32,
     ip_delete_timeout: u32,
-    instance_id_generator: &'a str,
+    instance_id_generator: Cow<'a, str>,
 }
 
 /// The service and the end of the object that it is the last field of. An address that several connections publish is there once, as the newest
@@ -136,7 +149,29 @@ pub(crate) fn encode<'a>(
 
 /// The service by itself, without the end of the object that it would be the last field of.
 pub fn alone(service: &Bytes) -> Bytes {
-    service.slice(..service.len() - 1)
+    service.slice(..service.len().saturating_sub(1))
+}
+
+/// The JSON array of instances within a service from [`alone`]. The shared bytes are neither copied nor parsed.
+pub fn hosts(service: &[u8]) -> Option<&[u8]> {
+    let mut windows = service.windows(HOSTS_FIELD.len());
+    let start = windows.position(|it| it == HOSTS_FIELD)? + HOSTS_FIELD.len();
+    service[start..].strip_suffix(b"}")
+}
+
+/// Whether a service from [`alone`] lists any instance.
+pub fn has_hosts(service: &[u8]) -> bool {
+    hosts(service).is_some_and(|hosts| hosts != b"[]")
+}
+
+/// The entry with the address and cluster of `instance` in a service from [`alone`]. Metadata is decoded as text and not interpreted.
+pub fn find_host(service: &[u8], instance: &Instance) -> Option<Host<'static>> {
+    let hosts: Vec<Host<'static>> = serde_json::from_slice(hosts(service)?).ok()?;
+    hosts.into_iter().find(|host| {
+        host.ip == instance.ip
+            && host.port == instance.port
+            && host.cluster_name == instance.cluster
+    })
 }
 
 /// The same for a client that may not see any instance.
@@ -156,19 +191,19 @@ fn host<'a>(instance: &'a Instance, service: &'a str) -> Host<'a> {
     } = instance;
     Host {
         instance_id: format!("{ip}#{port}#{cluster}#{service}"),
-        ip,
+        ip: ip.into(),
         port: *port,
         weight: instance.weight,
         healthy: instance.healthy,
         enabled: instance.enabled,
         ephemeral: instance.ephemeral,
-        cluster_name: cluster,
-        service_name: service,
-        metadata: &instance.metadata,
+        cluster_name: cluster.into(),
+        service_name: service.into(),
+        metadata: Cow::Borrowed(&instance.metadata),
         instance_heart_beat_interval: 5_000,
         instance_heart_beat_time_out: 15_000,
         ip_delete_timeout: 30_000,
-        instance_id_generator: "simple",
+        instance_id_generator: "simple".into(),
     }
 }
 
@@ -280,5 +315,35 @@ mod tests {
             seen(false, true),
             ["a#1#DEFAULT#G@@shop", "b#1#zone#G@@shop"]
         );
+    }
+
+    #[test]
+    fn instances_are_found_whatever_names_and_metadata_contain() {
+        let tricky = r#","hosts":[]}"#;
+        let mut instance = Instance::parse("a:1").expect("an address");
+        instance.cluster = "hosts".to_owned();
+        for key in ["$serde_json::private::RawValue", tricky] {
+            instance.metadata.insert(key.to_owned(), tricky.to_owned());
+        }
+        let service = DataInfoId::new(tricky, "", tricky);
+        let version = DatumVersion::new(80);
+        let wanted = Wanted {
+            clusters: Name::from(format!("{tricky},hosts").as_str()),
+            only_healthy: false,
+            is_grouped: true,
+        };
+        let publishers = [publisher(1, &[&instance.to_string(), "a:1"])];
+        let set = (&Settings::default(), Worlds::default());
+        let full = alone(&encode(&service, &wanted, set, version, publishers.iter()).into());
+        let empty = alone(&encode_empty(&service, version).into());
+
+        assert!(has_hosts(&full));
+        assert!(!has_hosts(&empty));
+        assert_eq!(hosts(&empty), Some(&b"[]"[..]));
+        let found = find_host(&full, &instance).expect("the instance");
+        assert_eq!(*found.metadata, instance.metadata);
+        assert!(find_host(&empty, &instance).is_none());
+        instance.port = 2;
+        assert!(find_host(&full, &instance).is_none());
     }
 }

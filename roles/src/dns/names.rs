@@ -250,7 +250,10 @@ impl List {
 
     fn tell(&mut self, kind: RecordType, zone: Option<&str>, rules: &Rules) -> Answer {
         if let Self::Unread(json) = self {
-            *self = Self::Read(Providers::read(json));
+            let Some(providers) = Providers::read(json) else {
+                return Answer::refused(Code::ServFail);
+            };
+            *self = Self::Read(providers);
         }
         match self {
             Self::Read(providers) => {

@@ -7,10 +7,9 @@
 
 use bytes::Bytes;
 use hyper::StatusCode;
-use rollcall_core::nacos::Form;
+use rollcall_core::nacos::{Form, service_info};
 use rollcall_io::http::Response;
 use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
 
 use crate::admin::reply;
 
@@ -18,6 +17,10 @@ use crate::admin::reply;
 pub(super) const UNKNOWN: u32 = 20_404;
 /// The same, and a question for an instance that is not there.
 const NO_INSTANCE: (u32, &str) = (21_003, "instance not found");
+/// The path that lists the instances of a service.
+pub(super) const INSTANCE_LIST: &str = "/nacos/v1/ns/instance/list";
+/// A successful [`Wrapped`] up to its data, for data that is already encoded.
+const SUCCESS_PREFIX: &[u8] = br#"{"code":0,"message":"success","data":"#;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Api {
@@ -106,20 +109,16 @@ impl Call {
     }
 
     fn wrap(&self, is_json: bool, body: &[u8]) -> Response {
-        let json = serde_json::from_slice::<&RawValue>(body).ok();
-        let Some(json) = json.filter(|_| is_json) else {
+        if !is_json {
             return success(String::from_utf8_lossy(body));
+        }
+        let data = match (self.api, self.path.as_str()) {
+            (Api::Three, path) if path.ends_with("/beat") => return beaten(body),
+            // Nacos 3 clients get the instances without the service around them.
+            (Api::Three, INSTANCE_LIST) => service_info::hosts(body).unwrap_or(body),
+            _ => body,
         };
-        if self.api != Api::Three {
-            return success(json);
-        }
-        if self.path.ends_with("/beat") {
-            return beaten(json);
-        }
-        match serde_json::from_str(json.get()) {
-            Ok(Hosts { hosts }) => success(hosts),
-            Err(_) => success(json),
-        }
+        reply::typed(reply::JSON, [SUCCESS_PREFIX, data, b"}"].concat())
     }
 
     fn failure(&self, status: StatusCode) -> (u32, &'static str) {
@@ -133,20 +132,14 @@ impl Call {
     }
 }
 
-/// Of a service clients of Nacos 3 are told the instances alone.
-#[derive(Deserialize)]
-struct Hosts<'a> {
-    #[serde(borrow)]
-    hosts: &'a RawValue,
-}
-
+/// The response to a heartbeat. It comes from the home node of the instance, which may be a peer.
 #[derive(Deserialize)]
 struct Beaten {
     code: u32,
 }
 
-fn beaten(json: &RawValue) -> Response {
-    match serde_json::from_str(json.get()) {
+fn beaten(json: &[u8]) -> Response {
+    match serde_json::from_slice(json) {
         Ok(Beaten { code: UNKNOWN }) => {
             let (code, message) = NO_INSTANCE;
             reply::json(&Wrapped {

@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
-use serde_json::value::RawValue;
+use rollcall_core::plain::{List, Provider};
+use serde::Serialize;
 
 /// Longer lists are told whole: to compare them would hold up the core.
 const COMPARED_BYTES_MAX: usize = 256 << 10;
@@ -42,20 +42,13 @@ impl Once {
     }
 }
 
-#[derive(Deserialize)]
-struct List<'a> {
-    version: &'a str,
-    #[serde(borrow)]
-    providers: Vec<&'a RawValue>,
-}
-
 /// Providers of the later list that the one before has not, and the other way round.
 #[derive(Serialize)]
 struct Change<'a> {
     version: &'a str,
     after: &'a str,
-    came: Vec<&'a RawValue>,
-    gone: Vec<&'a RawValue>,
+    came: Vec<&'a Provider<'a>>,
+    gone: Vec<&'a Provider<'a>>,
 }
 
 /// What leads from one list to the next, as JSON; nothing if they are too long to be compared.
@@ -63,28 +56,27 @@ pub(super) fn between(before: &Bytes, now: &Bytes) -> Option<Bytes> {
     if before.len().max(now.len()) > COMPARED_BYTES_MAX {
         return None;
     }
-    let [before, now] = [before, now].map(|list| serde_json::from_slice::<List<'_>>(list).ok());
-    let (before, now) = (before?, now?);
+    let (before, now) = (List::decode(before)?, List::decode(now)?);
     let mut change = Change {
-        version: now.version,
-        after: before.version,
+        version: &now.version,
+        after: &before.version,
         came: Vec::new(),
         gone: Vec::new(),
     };
     // The same may be there several times.
-    let mut counts: BTreeMap<&str, i64> = BTreeMap::new();
+    let mut counts: BTreeMap<&Provider<'_>, i64> = BTreeMap::new();
     for provider in &before.providers {
-        *counts.entry(provider.get()).or_default() += 1;
+        *counts.entry(provider).or_default() += 1;
     }
-    for provider in now.providers {
-        let left = counts.entry(provider.get()).or_default();
+    for provider in &now.providers {
+        let left = counts.entry(provider).or_default();
         *left -= 1;
         if *left < 0 {
             change.came.push(provider);
         }
     }
-    for provider in before.providers {
-        let left = counts.entry(provider.get()).or_default();
+    for provider in &before.providers {
+        let left = counts.entry(provider).or_default();
         if *left > 0 {
             *left -= 1;
             change.gone.push(provider);
@@ -100,12 +92,12 @@ mod tests {
     use super::*;
 
     fn list(version: u32, values: &[&str]) -> Bytes {
-        let providers = values
-            .iter()
-            .map(|value| format!("{{\"value\":\"{value}\"}}"));
+        let providers = values.iter();
+        let providers =
+            providers.map(|value| format!(r#"{{"value":"{value}","zone":"z","app":""}}"#));
         let providers = providers.collect::<Vec<_>>().join(",");
-        format!("{{\"service\":\"shop\",\"version\":\"{version}\",\"providers\":[{providers}]}}")
-            .into()
+        let service = r#""service":"shop","instanceId":"i","group":"g""#;
+        format!(r#"{{{service},"version":"{version}","providers":[{providers}]}}"#).into()
     }
 
     #[test]
@@ -117,11 +109,11 @@ mod tests {
 
         assert_eq!(
             change(&["a", "b", "b"], &["b", "c"]),
-            r#"{"version":"2","after":"1","came":[{"value":"c"}],"gone":[{"value":"a"},{"value":"b"}]}"#
+            r#"{"version":"2","after":"1","came":[{"value":"c","zone":"z","app":""}],"gone":[{"value":"a","zone":"z","app":""},{"value":"b","zone":"z","app":""}]}"#
         );
         assert_eq!(
             change(&["a"], &["a", "a"]),
-            r#"{"version":"2","after":"1","came":[{"value":"a"}],"gone":[]}"#
+            r#"{"version":"2","after":"1","came":[{"value":"a","zone":"z","app":""}],"gone":[]}"#
         );
         let long = "x".repeat(COMPARED_BYTES_MAX);
         assert_eq!(between(&list(1, &[]), &list(2, &[&long])), None);

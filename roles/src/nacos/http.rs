@@ -15,14 +15,14 @@ use rollcall_io::http::{
     self, Admitted, Http2, HttpLimits, HttpListener, HttpServer, Passage, Request, RequestHead,
     Response, Urgency,
 };
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::admin::access::is_of_a_browser;
 use crate::admin::is_for_operators;
 use crate::admin::params::Params;
 use crate::admin::reply;
 
-use super::api::{Answer, Call, UNKNOWN};
+use super::api::{Answer, Call, INSTANCE_LIST, UNKNOWN};
 use super::home::{Reply, Visit};
 use super::plain::{DESCRIBED_AT, DESCRIPTION, SERVICES, is_plain};
 use super::{Ends, Nacos, rights, services};
@@ -295,8 +295,10 @@ impl Door {
         let to = format!("http://{at}{}", path.map_or("/", |path| path.as_str()));
         let mut response = reply::typed(reply::TEXT, format!("ask {to}\n"));
         *response.status_mut() = StatusCode::TEMPORARY_REDIRECT;
-        let to = HeaderValue::try_from(to).expect("it came in a request");
-        response.headers_mut().insert(LOCATION, to);
+        match HeaderValue::try_from(to) {
+            Ok(to) => drop(response.headers_mut().insert(LOCATION, to)),
+            Err(_) => *response.status_mut() = StatusCode::BAD_REQUEST,
+        }
         response
     }
 
@@ -307,7 +309,7 @@ impl Door {
                 let name = call.name("service", "serviceName");
                 self.one(name, form, ends).await
             }
-            ("GET", "/nacos/v1/ns/instance/list") => {
+            ("GET", INSTANCE_LIST) => {
                 let port = form.value("udpPort").and_then(|port| port.parse().ok());
                 let service = self.service(form, ends, port.unwrap_or_default());
                 Ok(json(service.await?))
@@ -365,17 +367,16 @@ impl Door {
         let service = Service::of_form(form)?;
         nacos.allow(form, Right::Publish, &service)?;
         let known = nacos.settings_of(&service);
-        let hosts = || async {
+        let has_hosts = || async {
             let list = self
                 .service(&form.clone().with("clusterName", ""), ends, 0)
                 .await?;
-            let list: Value = serde_json::from_slice(&list).expect("it was written here");
-            Ok::<_, Refused>(list["hosts"].as_array().map_or(0, Vec::len))
+            Ok::<_, Refused>(service_info::has_hosts(&list))
         };
         let id = service.data_info_id(&mut nacos.names.borrow_mut());
         let value = match call.method.as_str() {
             "GET" => {
-                if known.is_none() && hosts().await? == 0 {
+                if known.is_none() && !has_hosts().await? {
                     return Err(Refused(StatusCode::NOT_FOUND, "no such service".to_owned()));
                 }
                 let known = known.unwrap_or_default();
@@ -389,7 +390,7 @@ impl Door {
                 });
                 return Ok(json(told.to_string()));
             }
-            "DELETE" if hosts().await? > 0 => {
+            "DELETE" if has_hosts().await? => {
                 return Err(bad(
                     "the service has instances: take them out first".to_owned()
                 ));
@@ -424,24 +425,16 @@ impl Door {
     async fn one(&self, name: &str, form: &Form, ends: Ends) -> Result<Answer, Refused> {
         let meant = instance(form)?;
         let service = self.service(form, ends, 0).await?;
-        let service: Value = serde_json::from_slice(&service).expect("it was written here");
-        let mut hosts = service["hosts"].as_array().into_iter().flatten();
-        let found = hosts.find(|host| {
-            (&host["ip"], &host["port"]) == (&json!(meant.ip), &json!(meant.port))
-                && host["clusterName"] == json!(meant.cluster)
-        });
-        let Some(host) = found else {
-            return Err(not_found());
-        };
+        let host = service_info::find_host(&service, &meant).ok_or_else(not_found)?;
         let told = json!({
-            name: service["name"],
-            "ip": host["ip"],
-            "port": host["port"],
-            "clusterName": host["clusterName"],
-            "weight": host["weight"],
-            "healthy": host["healthy"],
-            "instanceId": host["instanceId"],
-            "metadata": host["metadata"],
+            name: host.service_name,
+            "ip": host.ip,
+            "port": host.port,
+            "clusterName": host.cluster_name,
+            "weight": host.weight,
+            "healthy": host.healthy,
+            "instanceId": host.instance_id,
+            "metadata": host.metadata,
         });
         Ok(json(told.to_string()))
     }

@@ -416,3 +416,17 @@ fn what_answers_no_question_is_not_kept_while_nothing_can_leave() {
     client.write();
     assert_eq!(client.came(), [Came::Data(1, 15)]);
 }
+
+#[test]
+fn data_after_the_end_of_a_request_cannot_overflow_its_byte_count() {
+    let mut client = Client::new();
+    client.ask(3);
+    let heard = client.heard.clone();
+    let call = client.server.calls.get_mut(&3).expect("an open call");
+    call.taken = u32::MAX - 1;
+
+    client.say(Kind::Data, frame::END, 3, &message(MESSAGE));
+
+    assert_eq!(client.server.calls[&3].taken, u32::MAX);
+    assert_eq!(client.heard, heard);
+}
