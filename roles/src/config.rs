@@ -13,6 +13,7 @@ mod admin;
 mod advertise;
 mod centers;
 mod cluster;
+mod compatibility;
 mod data;
 mod dns;
 mod error;
@@ -73,6 +74,9 @@ pub struct Config {
     pub admin: AdminConfig,
     /// What is written to standard error.
     pub log: LogConfig,
+    /// The keys of listeners that are off because a configured listener uses their default port.
+    #[serde(skip)]
+    pub displaced: Vec<String>,
 }
 
 impl Config {
@@ -98,26 +102,49 @@ impl Config {
 
     /// The configuration that these settings make, or all that is wrong with them.
     pub fn read(mut settings: Settings) -> Result<Self, ConfigErrors> {
-        let node = NodeConfig::read(&mut settings);
-        let bind = node.bind;
-        let config = Self {
-            session: SessionConfig::read(&mut settings, bind),
-            data: DataConfig::read(&mut settings, bind),
-            meta: MetaConfig::read(&mut settings, bind),
-            nacos: NacosConfig::read(&mut settings, bind),
-            dns: DnsConfig::read(&mut settings, bind),
-            cluster: ClusterConfig::read(&mut settings, &node),
-            node,
-            tls: TlsConfig::read(&mut settings),
-            access: AccessConfig::read(&mut settings),
-            admin: AdminConfig::read(&mut settings),
-            log: LogConfig::read(&mut settings),
-        };
+        let mut config = Self::read_sections(&mut settings);
+        config.imply_open_bolt(&settings);
+        config.yield_default_ports(&settings);
         let links = (config.tls.links, config.access.is_open(Port::Links));
         config.cluster.check(&config.node, links, &mut settings);
         config.refuse_to_let_in_whoever_comes(&mut settings);
         config.refuse_an_address_used_twice(&mut settings);
         settings.finish().map(|()| config)
+    }
+
+    /// Every configuration key, as section and key.
+    pub fn keys() -> Vec<(&'static str, &'static str)> {
+        let mut settings = Settings::default();
+        Self::read_sections(&mut settings);
+        settings.keys().collect()
+    }
+
+    fn read_sections(settings: &mut Settings) -> Self {
+        let node = NodeConfig::read(settings);
+        let bind = node.bind;
+        Self {
+            session: SessionConfig::read(settings, bind),
+            data: DataConfig::read(settings, bind),
+            meta: MetaConfig::read(settings, bind),
+            nacos: NacosConfig::read(settings, bind),
+            dns: DnsConfig::read(settings, bind),
+            cluster: ClusterConfig::read(settings, &node),
+            node,
+            tls: TlsConfig::read(settings),
+            access: AccessConfig::read(settings),
+            admin: AdminConfig::read(settings),
+            log: LogConfig::read(settings),
+            displaced: Vec::new(),
+        }
+    }
+
+    /// The setting that allows admin changes without credentials, if one does.
+    pub(crate) fn open_admin_setting(&self) -> Option<&'static str> {
+        if self.access.is_open(Port::Http) {
+            return Some("[access] open contains \"http\"");
+        }
+        let is_allowed = self.admin.allow_unauthenticated_admin == Some(true);
+        is_allowed.then_some("[admin] allow_unauthenticated_admin = true")
     }
 
     /// What is allowed but should not go unsaid when the node starts.
@@ -131,14 +158,15 @@ impl Config {
         ]
         .into_iter()
         .flatten()
+        .chain(self.compatibility_warnings())
         .collect()
     }
 
     fn anybody_may_change(&self) -> Option<String> {
         let mut http = self.listeners().into_iter().skip(1);
         let (key, listen) = http.find(|(_, listen)| !listen.is_loopback())?;
-        self.access.is_open(Port::Http).then(|| {
-            format!("{key} = {listen}, and [access] open has \"http\": whoever reaches it can change everything")
+        self.open_admin_setting().map(|setting| {
+            format!("{key} = {listen} and {setting}: anyone who can reach that port has full admin access")
         })
     }
 
@@ -192,10 +220,10 @@ impl Config {
 
     /// A port that others reach lets in nobody by accident.
     fn refuse_to_let_in_whoever_comes(&self, settings: &mut Settings) {
-        if self.admin.token.is_some() && self.access.is_open(Port::Http) {
-            let both =
-                "[admin] token is set, and [access] open has \"http\": remove one of the two";
-            settings.clash(both.to_owned());
+        if let (Some(_), Some(setting)) = (&self.admin.token, self.open_admin_setting()) {
+            settings.clash(format!(
+                "[admin] token is set and {setting}: remove one of the two"
+            ));
         }
         if let ListenOrOff::At(listen) = self.dns.listen
             && !listen.is_loopback()

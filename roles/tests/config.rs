@@ -7,6 +7,11 @@ use std::path::{Path, PathBuf};
 
 use rollcall::config::{Config, FlagValue, MaskedString, Settings};
 
+#[path = "config/bad_input.rs"]
+mod bad_input;
+#[path = "config/compatibility.rs"]
+mod compatibility;
+
 fn crate_folder() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }

@@ -20,7 +20,7 @@ use rollcall_io::tls::Shown;
 
 use super::reply::Problem;
 use super::routes::Route;
-use crate::config::{Config, MaskedString, Port};
+use crate::config::{Config, MaskedString};
 
 /// The rules for requests.
 #[derive(Clone)]
@@ -35,6 +35,8 @@ pub struct Access {
     pub own: Vec<IpAddr>,
     /// Names of this node in requests, in lower case; addresses and `localhost` are known anyway.
     pub host_names: Vec<String>,
+    /// Whether programs other than browsers may use any host name, as `allow_unauthenticated_admin = true` promises.
+    pub accepts_any_host_name: bool,
     /// From which the secrets of access keys are reckoned.
     pub root: Option<Secret>,
     /// Whether nobody sees more than clients need without a right, also while there is no key.
@@ -51,6 +53,7 @@ impl Default for Access {
             trust_loopback: true,
             own: Vec::new(),
             host_names: Vec::new(),
+            accepts_any_host_name: false,
             root: None,
             demands_keys: false,
             takes_clients: true,
@@ -119,10 +122,11 @@ impl Access {
         let advertised = advertised.map(|advertise| advertise.host().to_ascii_lowercase());
         Self {
             token: admin.token.clone(),
-            is_open: config.access.is_open(Port::Http),
+            is_open: config.open_admin_setting().is_some(),
             trust_loopback: admin.trust_loopback,
             own: listened.map(|it| it.first().ip().to_canonical()).to_vec(),
             host_names: advertised.chain(admin.host_names.clone()).collect(),
+            accepts_any_host_name: admin.allow_unauthenticated_admin == Some(true),
             root: None,
             demands_keys: config.access.demands_keys(),
             takes_clients: config.takes_clients_by_http(),
@@ -261,6 +265,9 @@ impl Access {
 
     /// A page that lets its own name point to this node is recognised by that name. Who names no host is no browser.
     fn check_host(&self, head: &RequestHead) -> Result<(), Problem> {
+        if self.accepts_any_host_name && !is_of_a_browser(&head.headers) {
+            return Ok(());
+        }
         let said = head.headers.get_all(HOST).iter();
         let said = said.map(|host: &HeaderValue| host.to_str().ok());
         let mut names = said.chain(head.uri.host().map(Some));
@@ -530,6 +537,34 @@ mod tests {
         };
 
         assert_eq!(check(&access, FAR, &[]), None);
+    }
+
+    fn configured(key: &str, value: &str) -> Access {
+        let variable = (format!("ROLLCALL__{key}"), value.to_owned());
+        Access::of(&Config::load(None, [variable], []).expect("a valid setting"))
+    }
+
+    #[test]
+    fn an_implied_open_bolt_port_allows_no_remote_admin_change() {
+        let access = configured("SESSION__LISTEN", "0.0.0.0:9600");
+
+        assert_eq!(check(&access, FAR, &[]), Some(403));
+        assert_eq!(asked(&access, "/digest/pushSwitch", FAR, &[]), None);
+    }
+
+    #[test]
+    fn allow_unauthenticated_admin_admits_remote_programs_but_no_browser() {
+        let key = "ADMIN__ALLOW_UNAUTHENTICATED_ADMIN";
+        let (allowed, denied) = (configured(key, "true"), configured(key, "false"));
+        let (name, page) = (("host", "registry.example"), ("origin", "http://a.example"));
+
+        assert_eq!(check(&allowed, FAR, &[]), None);
+        assert_eq!(check(&allowed, FAR, &[name]), None);
+        assert_eq!(check(&allowed, FAR, &[page]), Some(403));
+        assert_eq!(check(&allowed, FAR, &[name, page]), Some(421));
+        assert!(!allowed.demands_keys);
+        assert_eq!(check(&denied, FAR, &[]), Some(403));
+        assert_eq!(check(&denied, NEAR, &[name]), Some(421));
     }
 
     /// Every route there is, asked by everybody there can be: whoever adds one finds it here.

@@ -18,6 +18,9 @@ pub struct AccessConfig {
     /// nothing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub open: Option<Ports>,
+    /// Whether `open` was not set and is implied by a non-loopback `[session] listen`.
+    #[serde(skip)]
+    pub is_implied: bool,
 }
 
 /// What can be open.
@@ -44,6 +47,15 @@ impl AccessConfig {
         let must = "must be a list of \"bolt\", \"nacos\", \"http\", \"links\" and \"dns\", or an empty one";
         Self {
             open: settings.parsed_if_said("access", "open", must),
+            is_implied: false,
+        }
+    }
+
+    /// Opens `port` unless `open` is set.
+    pub(super) fn imply(&mut self, port: Port) {
+        if self.open.is_none() {
+            self.open = Some(Ports(vec![port]));
+            self.is_implied = true;
         }
     }
 

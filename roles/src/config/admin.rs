@@ -16,6 +16,9 @@ pub struct AdminConfig {
     /// Bearer token that changing HTTP requests must carry. Default: none, then only those from this machine are taken. At least 16 visible ASCII characters. Better said by the environment than in a file that others can read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<MaskedString>,
+    /// Deprecated. If true, admin changes from any host and under any host name need no token.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub allow_unauthenticated_admin: Option<bool>,
     /// Whether who connects over loopback may change things without the token, over HTTP and by a Bolt
     /// `CancelAddressRequest`. Default: true as long as there is no token, then false: behind a sidecar, a port-forward or a
     /// proxy everybody comes over loopback.
@@ -43,6 +46,11 @@ impl AdminConfig {
                 "must be true or false",
             ),
             token,
+            allow_unauthenticated_admin: settings.parsed_if_said(
+                section,
+                "allow_unauthenticated_admin",
+                "must be true or false",
+            ),
             host_names: settings
                 .parsed(section, "host_names", HostNames(Vec::new()), names)
                 .0,

@@ -50,11 +50,11 @@ impl FromStr for DataCenters {
                 name.trim().parse()?,
                 center_server(server.trim()).ok_or(())?,
             );
+            if centers.0.len() > limits::CENTERS_MAX {
+                return Err(());
+            }
         }
-        match centers.0.len() <= limits::CENTERS_MAX {
-            true => Ok(centers),
-            false => Err(()),
-        }
+        Ok(centers)
     }
 }
 

@@ -188,7 +188,7 @@ impl ClusterConfig {
     }
 
     fn named_twice(&self) -> Option<String> {
-        let mut entries = self.meta.iter().enumerate();
+        let mut entries = self.meta.iter().enumerate().take(limits::META_NODES_MAX);
         let twice = entries.find(|(index, entry)| self.meta[..*index].contains(entry));
         twice.map(|(_, entry)| format!("[cluster] meta names {entry} twice"))
     }
@@ -255,7 +255,7 @@ impl ClusterConfig {
         }
         let others: Vec<_> = self.others().collect();
         let secret = match &self.secret_file {
-            Some(file) => format!("shared secret in {}", file.display()),
+            Some(file) => format!("shared secret in {}", file.to_string_lossy().escape_debug()),
             None => "no shared secret".to_owned(),
         };
         format!(

@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::fs::File;
+use std::io::{self, Read};
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::str::FromStr;
@@ -14,6 +16,9 @@ use super::error::{ConfigError, ConfigErrors, Place};
 
 /// Environment variables that begin so are settings: `ROLLCALL__SECTION__KEY`.
 pub(super) const ENVIRONMENT_PREFIX: &str = "ROLLCALL__";
+
+/// The largest configuration file. The limit stops a wrong path, such as a device or a log, from exhausting memory.
+const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The value of one command line flag.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +39,8 @@ pub struct Settings {
     said: BTreeMap<(String, String), Said>,
     sections_said: BTreeMap<String, Place>,
     keys: BTreeSet<(&'static str, &'static str)>,
+    /// The keys that were read and had a value.
+    set: BTreeSet<(&'static str, &'static str)>,
     errors: Vec<ConfigError>,
 }
 
@@ -46,7 +53,7 @@ struct Said {
 impl Settings {
     /// Adds the keys of a TOML file.
     pub fn add_file(&mut self, path: &Path) {
-        match std::fs::read_to_string(path) {
+        match read_text(path) {
             Ok(text) => self.add_text(&path.display().to_string(), &text),
             Err(error) => {
                 self.errors.push(ConfigError::Unreadable {
@@ -182,8 +189,7 @@ impl Settings {
         default: Duration,
         range: RangeInclusive<u64>,
     ) -> Duration {
-        let default = u64::try_from(default.as_millis())
-            .expect("default times are far below 584 million years");
+        let default = u64::try_from(default.as_millis()).unwrap_or(u64::MAX);
         Duration::from_millis(self.number(section, key, default, range))
     }
 
@@ -227,9 +233,21 @@ impl Settings {
         }
     }
 
+    /// The keys that have been read.
+    pub(super) fn keys(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
+        self.keys.iter().copied()
+    }
+
+    /// Whether the file, the environment or a flag set this key, which must have been read already.
+    pub(super) fn was_set(&self, section: &'static str, key: &'static str) -> bool {
+        self.set.contains(&(section, key))
+    }
+
     fn take(&mut self, section: &'static str, key: &'static str) -> Option<Said> {
         self.keys.insert((section, key));
-        self.said.remove(&(section.to_owned(), key.to_owned()))
+        let said = self.said.remove(&(section.to_owned(), key.to_owned()))?;
+        self.set.insert((section, key));
+        Some(said)
     }
 
     fn refuse(&mut self, said: Said, problem: &str) {
@@ -249,7 +267,7 @@ impl Settings {
             let nearest = nearest(
                 self.keys
                     .iter()
-                    .map(|(known, _)| (strsim::damerau_levenshtein(known, &section), *known)),
+                    .map(|(known, _)| (distance(known, &section), *known)),
             );
             self.errors.push(ConfigError::UnknownSection {
                 place,
@@ -262,8 +280,7 @@ impl Settings {
         for ((section, key), said) in std::mem::take(&mut self.said) {
             // A right key in the wrong section is nearer than a similar key in the right one.
             let candidates = self.keys.iter().map(|known| {
-                let distance = 4 * strsim::damerau_levenshtein(known.1, &key)
-                    + strsim::damerau_levenshtein(known.0, &section).min(3);
+                let distance = 4 * distance(known.1, &key) + distance(known.0, &section).min(3);
                 (distance, *known)
             });
             let (section, key) = nearest(candidates).unwrap_or_default();
@@ -274,6 +291,24 @@ impl Settings {
             });
         }
     }
+}
+
+fn read_text(path: &Path) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    let mut file = File::open(path)?.take(FILE_BYTES_MAX + 1);
+    file.read_to_end(&mut bytes)?;
+    if file.limit() == 0 {
+        let problem = format!("the file is larger than {FILE_BYTES_MAX} bytes");
+        return Err(io::Error::other(problem));
+    }
+    String::from_utf8(bytes)
+        .map_err(|_| io::Error::other("the file is not UTF-8; save it as UTF-8"))
+}
+
+/// The edit distance between a valid name and the start of a given one, which can be of any length.
+fn distance(known: &str, given: &str) -> usize {
+    let start: String = given.chars().take(64).collect();
+    strsim::damerau_levenshtein(known, &start)
 }
 
 fn nearest<T>(candidates: impl Iterator<Item = (usize, T)>) -> Option<T> {

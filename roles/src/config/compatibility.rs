@@ -1,0 +1,79 @@
+//! Adjustments that let a configuration written for a node with only the Bolt and HTTP ports start unchanged.
+//!
+//! Such a configuration has no `[access] open`, and it may use a port that is the default of a Nacos or DNS listener.
+
+use super::Config;
+use super::access::Port;
+use super::listen::{Listen, ListenOrOff};
+use super::settings::Settings;
+
+impl Config {
+    /// Treats an explicit non-loopback `[session] listen` without `[access] open` as `open = ["bolt"]`.
+    ///
+    /// An address that comes from `[node] bind` is not explicit. A port that requires client certificates needs no `open`.
+    pub(super) fn imply_open_bolt(&mut self, settings: &Settings) {
+        let is_exposed =
+            settings.was_set("session", "listen") && !self.session.listen.is_loopback();
+        let is_anonymous = self.serves_clients() && !self.tls.knows_who_comes(self.tls.bolt);
+        if is_exposed && is_anonymous {
+            self.access.imply(Port::Bolt);
+        }
+    }
+
+    /// Moves listeners at their default address out of the way of the configured Bolt and HTTP listeners.
+    pub(super) fn yield_default_ports(&mut self, settings: &Settings) {
+        let required = [
+            ("session", "listen", &mut self.session.listen),
+            ("session", "http", &mut self.session.http),
+            ("meta", "http", &mut self.meta.http),
+            ("data", "http", &mut self.data.http),
+        ];
+        let (configured, defaults): (Vec<_>, Vec<_>) = required
+            .into_iter()
+            .partition(|(section, key, _)| settings.was_set(section, key));
+        let is_taken = |listen: Listen| configured.iter().any(|(.., it)| it.overlaps(listen));
+        for (.., listen) in defaults {
+            // `localhost` is two addresses, and a configured listener may have taken only the IPv6 one.
+            let ipv4_only = Listen::At(listen.first());
+            if is_taken(*listen) && !is_taken(ipv4_only) {
+                *listen = ipv4_only;
+            }
+        }
+        let optional = [
+            ("nacos", "http", &mut self.nacos.http),
+            ("nacos", "grpc", &mut self.nacos.grpc),
+            ("dns", "listen", &mut self.dns.listen),
+        ];
+        for (section, key, listener) in optional {
+            if let ListenOrOff::At(listen) = *listener
+                && !settings.was_set(section, key)
+                && is_taken(listen)
+            {
+                *listener = ListenOrOff::Off;
+                self.displaced.push(format!("[{section}] {key}"));
+            }
+        }
+    }
+
+    /// One warning for each adjustment and each deprecated key.
+    pub(super) fn compatibility_warnings(&self) -> impl Iterator<Item = String> {
+        let implied = self.access.is_implied.then(|| {
+            format!(
+                "[session] listen = {} is reachable from other hosts and [access] open is not set, so open = [\"bolt\"] is assumed: \
+                 clients need no key until one exists; set [access] open (--open bolt) to confirm, or open = [] to require keys",
+                self.session.listen
+            )
+        });
+        let deprecated = self.admin.allow_unauthenticated_admin.map(|is_allowed| {
+            let advice = match is_allowed {
+                true => "set [admin] token instead, or add \"http\" to [access] open",
+                false => "remove it; false is the default",
+            };
+            format!("[admin] allow_unauthenticated_admin is deprecated: {advice}")
+        });
+        let displaced = self.displaced.iter().map(|key| {
+            format!("{key} is off because another listener uses its default port: set it to a free address or to \"off\"")
+        });
+        implied.into_iter().chain(deprecated).chain(displaced)
+    }
+}
