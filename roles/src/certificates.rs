@@ -163,6 +163,11 @@ impl Folder {
             let why = format!("{name:?} is to be the name of a file, and cannot be");
             return Err(CertificateError::Unfit(why));
         }
+        if [NODES, CLIENTS].contains(&name) {
+            let why =
+                format!("{name:?} would overwrite a certificate authority; choose another name");
+            return Err(CertificateError::Unfit(why));
+        }
         let cluster = self.cluster(holder.authority())?;
         let names = match (holder, hosts) {
             (Holder::Node, []) => {

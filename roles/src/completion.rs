@@ -72,6 +72,8 @@ pub fn answer(
     let mut said = said.into_iter();
     let mut out = Vec::new();
     match completer(shell) {
+        // There is no word to complete, and the completers subtract one from the word count.
+        Some(_) if said.len() == 0 => {}
         Some(other) => {
             let words: Vec<_> = said.collect();
             let mut command = taught(&words, load);

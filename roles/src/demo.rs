@@ -83,9 +83,13 @@ pub fn show(
     let (happens, events) = mpsc::sync_channel(SERVICES.len());
     let by_signal = happens.clone();
     signal::on_stop(move || drop(by_signal.send(Event::Stop))).map_err(failed)?;
-    let addresses: Vec<_> = (0..u32::from(nodes.max(1)))
-        .map(|more| Ipv4Addr::from(u32::from(first) + more))
-        .collect();
+    let address = |more| u32::from(first).checked_add(more).map(Ipv4Addr::from);
+    let addresses: Option<Vec<_>> = (0..u32::from(nodes.max(1))).map(address).collect();
+    let addresses = addresses.ok_or_else(|| {
+        StatusError::Refused(format!(
+            "--bind {first} leaves no room for {nodes} consecutive addresses; use a lower one"
+        ))
+    })?;
     tell(&format!("starting {} …\n", count(addresses.len(), "node")))?;
     let mut demo = Demo::start(&addresses)?;
     demo.consume(&happens)?;
@@ -103,7 +107,7 @@ impl Demo {
         let until = Instant::now() + PATIENCE;
         for (address, node) in addresses.iter().zip(&mut nodes) {
             let door = Door::open_to_all(format!("{address}:9615"), None);
-            while !matches!(door.reply("GET", "/readyz", ""), Ok((200, _))) {
+            while door.ask("GET", "/readyz", "").is_err() {
                 let has_ended = node.0.try_wait().map_err(failed)?.is_some();
                 if has_ended || Instant::now() > until {
                     let log = fs::read_to_string(log_of(*address, folder.path()));

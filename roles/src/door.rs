@@ -1,21 +1,23 @@
-//! An HTTP port of a node, as the commands of operators speak to it: one question each, and no runtime for it.
+//! The HTTP client that all commands share: one blocking request per connection, without a runtime.
+
+mod response;
 
 use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-use rollcall_core::limits;
 use rollcall_io::tls::Trust;
+use serde::de::DeserializeOwned;
 
 use crate::config::{Config, MaskedString};
 use crate::status::StatusError;
+
+pub(crate) use response::Response;
 
 /// How long the node may take: it asks the others, and those have three seconds.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// How long it may take for what it is told to do.
 const ORDER_PATIENCE: Duration = Duration::from_secs(60);
-/// Longest answer that is read: all values that operators may have set.
-const ANSWER_BYTES_MAX: u64 = 4 * limits::PROVIDED_BYTES_MAX as u64;
 /// How an address begins where TLS is spoken.
 const HTTPS: &str = "https://";
 
@@ -49,44 +51,47 @@ impl Door {
         }
     }
 
-    /// What the node answers to a request, whose body is JSON or nothing.
+    /// The body of the response to a request whose body is JSON or empty. A refusal is an error.
     pub(crate) fn ask(&self, method: &str, path: &str, body: &str) -> Result<String, StatusError> {
-        self.reply(method, path, body).map(|(_, body)| body)
+        self.reply(method, path, body)?.accept(self, path)
     }
 
-    /// The same with its status.
+    /// Like [`Self::ask`], but the response must be JSON of the shape `T`.
+    pub(crate) fn told<T: DeserializeOwned>(
+        &self,
+        method: &str,
+        path: &str,
+        body: &str,
+    ) -> Result<T, StatusError> {
+        self.parse(&self.ask(method, path, body)?)
+    }
+
+    /// Parses an accepted body. Another shape means that the peer is not a compatible node.
+    pub(crate) fn parse<T: DeserializeOwned>(&self, body: &str) -> Result<T, StatusError> {
+        serde_json::from_str(body).map_err(|error| self.unexpected(&error.to_string()))
+    }
+
+    /// The error for an accepted response that no node sends.
+    pub(crate) fn unexpected(&self, why: &str) -> StatusError {
+        StatusError::NotANode(self.at.clone(), response::quoted(why))
+    }
+
+    /// The whole response, for a caller that expects a status other than 200.
     pub(crate) fn reply(
         &self,
         method: &str,
         path: &str,
         body: &str,
-    ) -> Result<(u16, String), StatusError> {
-        let answer = self.answer(method, path, body);
-        let answer = answer.map_err(|error| StatusError::Unreached(self.at.clone(), error))?;
-        let first = answer.lines().next().unwrap_or_default();
-        let status = first.split(' ').nth(1).and_then(|it| it.parse().ok());
-        let body = answer.split_once("\r\n\r\n").map(|(_, body)| body);
-        match (status, body) {
-            (Some(status), Some(body)) => Ok((status, body.to_owned())),
-            _ => Err(StatusError::NotANode(self.at.clone(), first.to_owned())),
-        }
-    }
-
-    fn answer(&self, method: &str, path: &str, body: &str) -> io::Result<String> {
+    ) -> Result<Response, StatusError> {
         let plain = self.at.strip_prefix("http://").unwrap_or(&self.at);
         let at = plain.strip_prefix(HTTPS).unwrap_or(plain);
         let at = at.trim_end_matches('/');
-        let unnamed = || io::Error::other("its name has no address");
-        let address = at.to_socket_addrs()?.next().ok_or_else(unnamed)?;
-        let stream = TcpStream::connect_timeout(&address, PATIENCE)?;
-        // An order may take long: a node learns all that the others hold before it votes.
-        let patience = if method == "GET" {
-            PATIENCE
-        } else {
-            ORDER_PATIENCE
+        // A change may take long: a node copies the Raft log before it votes.
+        let patience = match method {
+            "GET" => PATIENCE,
+            _ => ORDER_PATIENCE,
         };
-        stream.set_read_timeout(Some(patience))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+        let (stream, address) = connect(at, patience).map_err(|error| self.unreached(error))?;
         let right = self.token.as_ref();
         let right = right.map(|token| format!("Authorization: Bearer {}\r\n", token.reveal()));
         let right = right.unwrap_or_default();
@@ -99,24 +104,40 @@ impl Door {
             "{method} {path} HTTP/1.0\r\nHost: {address}\r\n{kind}Content-Length: {length}\r\n{right}\r\n{body}"
         );
         if !self.at.starts_with(HTTPS) {
-            return exchange(stream, &request);
+            return self.exchange(stream, &request);
         }
-        let lacking = "set [tls] authority to the file by which nodes are known (--config)";
-        let trust = self
-            .trust
-            .as_ref()
-            .ok_or_else(|| io::Error::other(lacking))?;
+        let Some(trust) = &self.trust else {
+            return Err(StatusError::Refused(format!(
+                "{}: no certificate authority to verify the node: set [tls] authority in the file given with --config",
+                self.at
+            )));
+        };
         let host = at.rsplit_once(':').map_or(at, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']');
-        exchange(trust.speak(host, stream)?, &request)
+        let stream = trust.speak(host, stream);
+        self.exchange(stream.map_err(|error| self.unreached(error))?, &request)
+    }
+
+    fn exchange(
+        &self,
+        mut stream: impl Read + Write,
+        request: &str,
+    ) -> Result<Response, StatusError> {
+        let sent = stream.write_all(request.as_bytes());
+        sent.map_err(|error| self.unreached(response::name_timeout(error)))?;
+        Response::read(&self.at, stream)
+    }
+
+    fn unreached(&self, error: io::Error) -> StatusError {
+        StatusError::Unreached(self.at.clone(), error)
     }
 }
 
-fn exchange(mut stream: impl Read + Write, request: &str) -> io::Result<String> {
-    stream.write_all(request.as_bytes())?;
-    let mut answer = String::new();
-    match stream.take(ANSWER_BYTES_MAX).read_to_string(&mut answer)? {
-        0 => Err(io::Error::other("it hung up without an answer")),
-        _ => Ok(answer),
-    }
+fn connect(at: &str, read_timeout: Duration) -> io::Result<(TcpStream, SocketAddr)> {
+    let unnamed = || io::Error::other("the host name has no address");
+    let address = at.to_socket_addrs()?.next().ok_or_else(unnamed)?;
+    let stream = TcpStream::connect_timeout(&address, PATIENCE)?;
+    stream.set_read_timeout(Some(read_timeout))?;
+    stream.set_write_timeout(Some(PATIENCE))?;
+    Ok((stream, address))
 }

@@ -138,7 +138,9 @@ fn current(path: &Path, faults: &mut Vec<Fault>) -> Result<Current, JournalError
     });
     Ok(Current {
         era,
-        cores: cores.map_or(0, |last| u16::try_from(last + 1).unwrap_or(u16::MAX)),
+        cores: cores.map_or(0, |last| {
+            u16::try_from(last).unwrap_or(u16::MAX).saturating_add(1)
+        }),
     })
 }
 
@@ -290,7 +292,9 @@ impl<'a> Reading<'a> {
             None => End::At(scanner.finish()),
         };
         self.add(number, bytes, records, end);
-        self.shard.segments.last_mut().expect("just added").damaged = damages.len();
+        if let Some(segment) = self.shard.segments.last_mut() {
+            segment.damaged = damages.len();
+        }
         for (place, why) in damages {
             self.fault(File::Segment(number), Some(place), why.to_string());
         }

@@ -1,26 +1,43 @@
 //! `rollcall show`, `clients` and `who`: a service, and those who are connected, as tables.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 
 use crate::args::ServiceName;
 use crate::door::Door;
 use crate::orders::escaped;
 use crate::status::StatusError;
-use crate::table::Table;
+use crate::table::{Table, printable};
 
 /// What is registered, by kind.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "UPPERCASE", default)]
+#[derive(Deserialize)]
+#[serde(from = "BTreeMap<Kind, Vec<Registration>>")]
 struct Registrations {
-    #[serde(rename = "PUB")]
     publishers: Vec<Registration>,
-    #[serde(rename = "SUB")]
     subscribers: Vec<Registration>,
-    #[serde(rename = "WAT")]
     watchers: Vec<Registration>,
+}
+
+/// The only keys of a digest. A node omits empty lists, so it is the keys that distinguish a digest from any other JSON object.
+#[derive(Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+#[serde(rename_all = "UPPERCASE")]
+enum Kind {
+    Pub,
+    Sub,
+    Wat,
+}
+
+impl From<BTreeMap<Kind, Vec<Registration>>> for Registrations {
+    fn from(mut lists: BTreeMap<Kind, Vec<Registration>>) -> Self {
+        let mut take = |kind| lists.remove(&kind).unwrap_or_default();
+        Self {
+            publishers: take(Kind::Pub),
+            subscribers: take(Kind::Sub),
+            watchers: take(Kind::Wat),
+        }
+    }
 }
 
 #[derive(Deserialize)]
@@ -149,32 +166,13 @@ impl Door {
         }
         let mut text = String::new();
         for client in meant {
-            let asked = serde_json::to_string(&[&client]).expect("a text");
+            let asked = serde_json::json!([client]).to_string();
             let there: Registrations = self.told("POST", "/digest/all/connect/query", &asked)?;
             let rows = there.rows(|it| format!("{} ({})", it.data_id, it.group));
             let table = Table::new(["SERVICE", "DOES", "WHAT", "APP", "ZONE"], rows);
-            let _ = write!(text, "{client}\n{table}");
+            let _ = write!(text, "{}\n{table}", printable(&client));
         }
         Ok(text)
-    }
-
-    /// What a node answers, unless that is why it does not.
-    pub(crate) fn told<T: DeserializeOwned>(
-        &self,
-        method: &str,
-        path: &str,
-        body: &str,
-    ) -> Result<T, StatusError> {
-        #[derive(Deserialize)]
-        struct Refused {
-            message: String,
-        }
-        let (status, answer) = self.reply(method, path, body)?;
-        let told = serde_json::from_str(&answer).ok().filter(|_| status == 200);
-        told.ok_or_else(|| match serde_json::from_str(&answer) {
-            Ok(Refused { message }) => StatusError::Refused(message),
-            Err(_) => StatusError::NotANode(self.at.clone(), format!("it answers {status}")),
-        })
     }
 }
 

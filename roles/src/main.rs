@@ -162,11 +162,7 @@ fn watch(door: &Door, service: &ServiceArgs, once: bool) -> Result<(), Error> {
         return known.iter().try_for_each(|it| print(&format!("{it}\n")));
     }
     let mut came: Vec<_> = known.iter().map(|it| format!("+ {it}\n")).collect();
-    // Whoever reads may go at any time, and has all it wanted then.
-    while std::io::stdout()
-        .write_all(came.concat().as_bytes())
-        .is_ok()
-    {
+    while print_to_reader(&came.concat())? {
         list = door.next_providers(service, &list)?;
         let now = list.values();
         let gone = known.difference(&now).map(|it| format!("- {it}\n"));
@@ -211,11 +207,7 @@ fn change_meta(flags: Flags, order: MetaOrder) -> Result<(), Error> {
     match order {
         MetaOrder::Add { node, door } => Ok(open(flags, door)?.add_meta(&node)?),
         MetaOrder::Remove { node, door } => Ok(open(flags, door)?.remove_meta(&node)?),
-        MetaOrder::Replace { old, new, door } => {
-            let door = open(flags, door)?;
-            door.add_meta(&new)?;
-            Ok(door.remove_meta(&old)?)
-        }
+        MetaOrder::Replace { old, new, door } => Ok(open(flags, door)?.replace_meta(&old, &new)?),
         MetaOrder::Recover { yes: false, door } => {
             let status = status::ask(&open(flags, door)?)?;
             print(&status.of_recovery()?)
@@ -275,9 +267,19 @@ fn serve(flags: Flags) -> Result<(), Error> {
 
 /// A reader that went away, as in `rollcall man | head`, has all it wanted.
 fn print(text: &str) -> Result<(), Error> {
-    match std::io::stdout().lock().write_all(text.as_bytes()) {
-        Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(Error::Output(error)),
-        _ => Ok(()),
+    print_to_reader(text).map(drop)
+}
+
+/// Prints, and returns whether standard output still has a reader.
+fn print_to_reader(text: &str) -> Result<bool, Error> {
+    let mut output = std::io::stdout().lock();
+    match output
+        .write_all(text.as_bytes())
+        .and_then(|()| output.flush())
+    {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(Error::Output(error)),
     }
 }
 

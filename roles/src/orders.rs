@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use rollcall_core::access::Power;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::door::Door;
@@ -16,12 +17,22 @@ const BACKUP: &str = "/api/operators";
 /// How often a node is asked how far it is.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
+/// The response to a change.
 #[derive(Deserialize)]
 struct Outcome {
     success: bool,
-    message: Option<String>,
     data: Option<Value>,
 }
+
+/// The part of an access key that is returned once, when the key is added.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct AddedKey {
+    secret_key: String,
+}
+
+/// A backup: lists of settings, by kind.
+type Backup = BTreeMap<String, Vec<Value>>;
 
 /// From where a cluster goes on.
 #[derive(Deserialize)]
@@ -40,7 +51,14 @@ impl Door {
     ) -> Result<(), E> {
         self.order(&format!("/api/cluster/drain?node={}", escaped(node)))?;
         let mut told = 0;
-        while let Some(left) = status::ask(self)?.kept_by(node).filter(|left| *left > 0) {
+        let status = || {
+            status::ask(self).map_err(|error| {
+                error.with_consequence(&format!(
+                    "the drain of {node} has started, but its progress is unknown; run the command again before you stop the node"
+                ))
+            })
+        };
+        while let Some(left) = status()?.kept_by(node).filter(|left| *left > 0) {
             if left != told {
                 tell(&format!("{node}: {left} slots left"))?;
             }
@@ -118,8 +136,7 @@ impl Door {
             &format!("/api/access/add?name={key}&publish={publish}&subscribe={subscribe}&may={}&anyway={anyway}", may.as_str()),
             "",
         )?;
-        let made = made.unwrap_or_default();
-        let secret = made["secretKey"].as_str().unwrap_or_default();
+        let AddedKey { secret_key: secret } = self.data(made)?;
         Ok(format!("access key  {name}\nsecret key  {secret}\n"))
     }
 
@@ -130,7 +147,12 @@ impl Door {
 
     /// All keys, as JSON.
     pub fn keys(&self) -> Result<String, StatusError> {
-        self.ask("GET", "/api/access", "")
+        let json = self.ask("GET", "/api/access", "")?;
+        let keys: Vec<Value> = self.parse(&json)?;
+        match keys.iter().all(|key| key["accessKey"].is_string()) {
+            true => Ok(json),
+            false => Err(self.unexpected("not a list of access keys")),
+        }
     }
 
     /// Has a node run meta.
@@ -143,17 +165,24 @@ impl Door {
         self.order(&format!("/api/cluster/meta/remove?node={}", escaped(node)))
     }
 
+    /// Adds the meta node `new`, then removes the meta node `old`.
+    pub fn replace_meta(&self, old: &str, new: &str) -> Result<(), StatusError> {
+        self.add_meta(new)?;
+        self.remove_meta(old).map_err(|error| {
+            error.with_consequence(&format!(
+                "{new} was added, but removing {old} failed; finish with `rollcall meta remove {old}`"
+            ))
+        })
+    }
+
     /// Has the cluster go on from what this node holds; tells from where.
     pub fn recover(&self) -> Result<String, StatusError> {
         let resumed = self.outcome("/api/cluster/meta/recover", "")?;
-        let Some(resumed) = resumed.and_then(|it| serde_json::from_value(it).ok()) else {
-            return Ok(String::new());
-        };
         let Resumed {
             generation,
             place,
             unsure,
-        } = resumed;
+        } = self.data(resumed)?;
         Ok(format!(
             "The cluster goes on from place {place}, in generation {generation}. Whatever operators set after that is lost.\n\
              Of the last {unsure} places it was not known whether a majority had them; they count.\n\
@@ -163,22 +192,40 @@ impl Door {
 
     /// What operators have set, as JSON.
     pub fn back_up(&self) -> Result<String, StatusError> {
-        self.ask("GET", BACKUP, "")
+        let json = self.ask("GET", BACKUP, "")?;
+        match self.parse::<Backup>(&json)?.contains_key("values") {
+            true => Ok(json),
+            false => Err(self.unexpected("not a backup")),
+        }
     }
 
     /// Sets what a backup holds, one thing at a time, as all of it may be too long for one request. Tells how many there were.
     pub fn restore(&self, backup: &str) -> Result<usize, StatusError> {
-        let wrong = |why: serde_json::Error| StatusError::Refused(format!("no backup: {why}"));
-        let parts: BTreeMap<String, Vec<Value>> = serde_json::from_str(backup).map_err(wrong)?;
-        let mut done = 0;
-        for (name, things) in parts {
-            for thing in things {
-                let part = json!({ &name: [thing] }).to_string();
-                self.outcome(BACKUP, &part)?;
-                done += 1;
-            }
+        let parts: Backup = serde_json::from_str(backup).map_err(|why| {
+            StatusError::Refused(format!(
+                "the file is not a backup ({why}); use a file written by `rollcall backup`"
+            ))
+        })?;
+        let total: usize = parts.values().map(Vec::len).sum();
+        if total == 0 {
+            // An empty backup is sent too: the result must not claim success for a node that would refuse it.
+            return self.outcome(BACKUP, &json!(parts).to_string()).map(|_| 0);
         }
-        Ok(done)
+        let settings = parts.iter().flat_map(|(kind, settings)| {
+            settings
+                .iter()
+                .map(move |setting| json!({ kind: [setting] }))
+        });
+        for (done, setting) in settings.enumerate() {
+            let outcome = self.outcome(BACKUP, &setting.to_string());
+            outcome.map_err(|error| match done {
+                0 => error,
+                _ => error.with_consequence(&format!(
+                    "restored only {done} of {total} settings; it is safe to run the command again"
+                )),
+            })?;
+        }
+        Ok(total)
     }
 
     fn order(&self, path: &str) -> Result<(), StatusError> {
@@ -186,14 +233,23 @@ impl Door {
     }
 
     fn outcome(&self, path: &str, body: &str) -> Result<Option<Value>, StatusError> {
-        let answer = self.ask("POST", path, body)?;
-        let not_a_node =
-            |why: serde_json::Error| StatusError::NotANode(self.at.clone(), why.to_string());
-        let outcome: Outcome = serde_json::from_str(&answer).map_err(not_a_node)?;
-        match outcome.success {
-            true => Ok(outcome.data),
-            false => Err(StatusError::Refused(outcome.message.unwrap_or_default())),
+        self.confirmed(&self.ask("POST", path, body)?)
+    }
+
+    /// The data of an accepted response to a change. The node must confirm the change explicitly.
+    pub(crate) fn confirmed(&self, body: &str) -> Result<Option<Value>, StatusError> {
+        match self.parse(body)? {
+            Outcome {
+                success: true,
+                data,
+            } => Ok(data),
+            Outcome { success: false, .. } => Err(self.unexpected("the change was not confirmed")),
         }
+    }
+
+    fn data<T: DeserializeOwned>(&self, data: Option<Value>) -> Result<T, StatusError> {
+        let data = data.ok_or_else(|| self.unexpected("missing field `data`"))?;
+        serde_json::from_value(data).map_err(|error| self.unexpected(&error.to_string()))
     }
 }
 

@@ -37,12 +37,6 @@ struct Provider {
     value: String,
 }
 
-#[derive(Deserialize)]
-struct Outcome {
-    success: bool,
-    message: Option<String>,
-}
-
 impl List {
     /// What they publish, each once.
     pub fn values(&self) -> BTreeSet<String> {
@@ -60,7 +54,10 @@ enum End {
 }
 
 impl Door {
-    /// Provides a service for as long as `command` runs in a shell, or until this process is told to end. Gives what the command ended with.
+    /// Keeps a provider registered while `command` runs in a shell, or until this process is stopped. Returns the command's exit status.
+    ///
+    /// A failed renewal never stops the command, which is usually a server at work. It is reported at once and retried. If the node refused a
+    /// request, the result is that error, unless the command has a failure of its own to report.
     pub fn provide(
         &self,
         service: &ServiceArgs,
@@ -74,10 +71,12 @@ impl Door {
         signal::on_stop(move || drop(by_signal.send(End::Asked))).map_err(failed)?;
         self.order_plainly("PUT", &lives)?;
         let pid = command.map(|command| run(command, tell)).transpose()?;
+        let mut renewals = Renewals::default();
         let status = loop {
             match told.recv_timeout(SAID_EVERY) {
-                // A node that restarts takes it up with one of the next.
-                Err(RecvTimeoutError::Timeout) => drop(self.order_plainly("PUT", &lives)),
+                Err(RecvTimeoutError::Timeout) => {
+                    renewals.record(self.order_plainly("PUT", &lives))
+                }
                 Ok(End::Command(status)) => break Some(status.map_err(failed)?),
                 Ok(End::Asked) if let Some(pid) = pid => {
                     // It may have ended a moment ago.
@@ -86,36 +85,56 @@ impl Door {
                 Ok(End::Asked) | Err(RecvTimeoutError::Disconnected) => break None,
             }
         };
-        if let Err(error) = self.order_plainly("DELETE", &path(service, &provider, "")) {
-            say(&format!("{error}; it is listed for up to {TTL} s more"));
+        let refusal = self.withdraw(&path(service, &provider, "")).err();
+        match refusal.or(renewals.refusal) {
+            Some(refusal) if status.is_none_or(|it| it.success()) => return Err(refusal),
+            Some(refusal) => say(&refusal.to_string()),
+            None => {}
         }
         Ok(status)
     }
 
-    /// Who provides a service.
-    pub fn providers(&self, service: &ServiceArgs) -> Result<List, StatusError> {
-        read(&self.ask("GET", &path(service, "", ""), "")?)
+    /// Deregisters a provider. A node that is down refuses nothing: the lease expires by itself.
+    fn withdraw(&self, path: &str) -> Result<(), StatusError> {
+        let stays = format!("the provider was not deregistered; it expires within {TTL} s");
+        let withdrawn = match self.reply("DELETE", path, "") {
+            // The node restarted, or the lease has expired: there is nothing left to remove.
+            Ok(response) if response.status == 404 => return Ok(()),
+            Err(error @ StatusError::Unreached(..)) => {
+                say(&format!("{error}; {stays}"));
+                return Ok(());
+            }
+            response => response.and_then(|it| self.confirmed(&it.accept(self, path)?)),
+        };
+        withdrawn
+            .map(drop)
+            .map_err(|error| error.with_consequence(&stays))
     }
 
-    /// The next list that differs from one that is known. A node that is away is asked until it is back.
+    /// Who provides a service.
+    pub fn providers(&self, service: &ServiceArgs) -> Result<List, StatusError> {
+        self.told("GET", &path(service, "", ""), "")
+    }
+
+    /// The next list that differs from a known one. The request is retried while the node is down or unavailable; a refusal is an error.
     pub fn next_providers(&self, service: &ServiceArgs, known: &List) -> Result<List, StatusError> {
-        let after = format!("&wait={WAIT}&after={}", known.version);
+        let after = format!("&wait={WAIT}&after={}", escaped(&known.version));
         let path = path(service, "", &after);
         let mut is_away = false;
         loop {
-            let away = match self.reply("GET", &path, "") {
-                Ok((304, _)) => {
+            let list = match self.reply("GET", &path, "") {
+                Ok(response) if response.status == 304 => {
                     is_away = false;
                     continue;
                 }
-                Ok((503, answer)) => read::<List>(&answer),
-                Ok((_, answer)) => return read(&answer),
-                Err(error) => Err(error),
+                response => response.and_then(|it| self.parse(&it.accept(self, &path)?)),
             };
-            if let Err(error) = away
-                && !is_away
-            {
-                say(&format!("{error}; asking again"));
+            match list {
+                Err(error) if error.is_transient() && !is_away => {
+                    say(&format!("{error} (retrying)"))
+                }
+                Err(error) if error.is_transient() => {}
+                list => return list,
             }
             is_away = true;
             thread::sleep(ASKED_AGAIN);
@@ -125,11 +144,38 @@ impl Door {
     /// The names of all services of a group.
     pub fn services(&self, group: &str) -> Result<Vec<String>, StatusError> {
         let group = escaped(group);
-        read(&self.ask("GET", &format!("/v1/services?group={group}"), "")?)
+        self.told("GET", &format!("/v1/services?group={group}"), "")
     }
 
     fn order_plainly(&self, method: &str, path: &str) -> Result<(), StatusError> {
-        read::<Outcome>(&self.ask(method, path, "")?).map(|_| ())
+        self.confirmed(&self.ask(method, path, "")?).map(drop)
+    }
+}
+
+/// The outcome of a provider's lease renewals so far.
+#[derive(Default)]
+struct Renewals {
+    /// The failure that was reported last, while renewals fail.
+    reported: Option<String>,
+    /// The last refusal, which decides the exit code.
+    refusal: Option<StatusError>,
+}
+
+impl Renewals {
+    /// Reports a failure that differs from the previous one, and the first success after a failure.
+    fn record(&mut self, outcome: Result<(), StatusError>) {
+        let failure = outcome.as_ref().err().map(StatusError::to_string);
+        match &failure {
+            _ if failure == self.reported => {}
+            Some(why) => say(&format!("cannot renew the registration: {why} (retrying)")),
+            None => say("the registration is renewed again"),
+        }
+        self.reported = failure;
+        if let Some(refusal) = outcome.err().filter(|error| !error.is_transient()) {
+            let consequence =
+                "a renewal was refused, so the provider may not have been listed all the time";
+            self.refusal = Some(refusal.with_consequence(consequence));
+        }
     }
 }
 
@@ -138,21 +184,6 @@ fn path(service: &ServiceArgs, behind: &str, more: &str) -> String {
     let [name, group, instance_id] =
         [&name.service, &name.group, &name.instance_id].map(|part| escaped(part));
     format!("/v1/services/{name}{behind}?group={group}&instanceId={instance_id}{more}")
-}
-
-/// What a node has answered, unless that is why it does not do what it was asked.
-fn read<T: for<'a> Deserialize<'a>>(answer: &str) -> Result<T, StatusError> {
-    if let Ok(Outcome {
-        success: false,
-        message,
-    }) = serde_json::from_str(answer)
-    {
-        return Err(StatusError::Refused(message.unwrap_or_default()));
-    }
-    serde_json::from_str(answer).map_err(|_| {
-        let why = "no plain HTTP is served there: give the port of [nacos] http with --http";
-        StatusError::Refused(why.to_owned())
-    })
 }
 
 /// Starts a command, and has its end told.

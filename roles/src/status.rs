@@ -8,25 +8,43 @@ use serde::Deserialize;
 use crate::door::Door;
 use crate::table::Table;
 
-/// Why there is no status.
+/// Why a request to a node failed.
 #[derive(Debug)]
 pub enum StatusError {
-    /// Nobody answers there.
+    /// No response came from this address.
     Unreached(String, io::Error),
-    /// What answers is not a node, or one of another version.
+    /// The peer at this address is not a node, or runs an incompatible version.
     NotANode(String, String),
-    /// The node does not do what it was told.
+    /// The node cannot serve the request for now, or its response broke off.
+    Unavailable(String),
+    /// The node refused the request.
     Refused(String),
+}
+
+impl StatusError {
+    /// Whether this is how a node fails while it restarts. Commands that run until they are stopped retry such a request.
+    pub(crate) fn is_transient(&self) -> bool {
+        matches!(self, Self::Unreached(..) | Self::Unavailable(_))
+    }
+
+    /// The same failure, with what it means for a command of several steps.
+    pub(crate) fn with_consequence(&self, consequence: &str) -> Self {
+        Self::Refused(format!("{self}\n{consequence}"))
+    }
 }
 
 impl fmt::Display for StatusError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unreached(at, error) => {
-                write!(f, "{at}: {error}; give any HTTP port of a node with --http")
-            }
-            Self::NotANode(at, why) => write!(f, "{at} is not a node of this version: {why}"),
-            Self::Refused(why) => f.write_str(why),
+            Self::Unreached(at, error) => write!(
+                f,
+                "cannot reach {at}: {error}; check that the node is running and that --http names its HTTP port"
+            ),
+            Self::NotANode(at, why) => write!(
+                f,
+                "unexpected response from {at} ({why}); check that --http names an HTTP port of a Rollcall node of this version"
+            ),
+            Self::Unavailable(why) | Self::Refused(why) => f.write_str(why),
         }
     }
 }
@@ -84,6 +102,12 @@ pub(crate) struct Held {
     pub(crate) leaving: bool,
 }
 
+impl Held {
+    fn total(&self) -> u64 {
+        self.owned.saturating_add(self.copied)
+    }
+}
+
 #[derive(Debug, Deserialize)]
 struct Raft {
     term: u64,
@@ -127,9 +151,7 @@ pub(crate) struct Counts {
 /// Asks that node.
 pub fn ask(node: &Door) -> Result<Status, StatusError> {
     let json = node.ask("GET", "/api/cluster", "")?;
-    let not_a_node =
-        |why: serde_json::Error| StatusError::NotANode(node.at.clone(), why.to_string());
-    let status: Status = serde_json::from_str(&json).map_err(not_a_node)?;
+    let status: Status = node.parse(&json)?;
     Ok(Status { json, ..status })
 }
 
@@ -172,7 +194,7 @@ impl Status {
         let is_bare = |node: &&Node| {
             let held = node.slots.as_ref();
             node.roles.contains("data")
-                && held.is_none_or(|held| !held.leaving && held.owned + held.copied == 0)
+                && held.is_none_or(|held| !held.leaving && held.total() == 0)
         };
         if self.cluster.is_some() && self.slots.as_ref().is_none_or(|slots| !slots.are_kept) {
             let bare = self.nodes.iter().filter(is_bare);
@@ -232,7 +254,7 @@ impl Status {
     pub(crate) fn kept_by(&self, name: &str) -> Option<u64> {
         let is_meant = |node: &&Node| [&*node.name, &node.id, &node.address].contains(&name);
         let held = self.nodes.iter().find(is_meant)?.slots.as_ref()?;
-        Some(held.owned + held.copied)
+        Some(held.total())
     }
 }
 

@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+/// A longer cell is printed whole but does not widen its column. Clients choose these texts, and `format!` panics on a width above 65,535.
+const ALIGNED_CHARS_MAX: usize = 1_000;
+
 /// What commands print.
 pub(crate) struct Table<const COLUMNS: usize>(Vec<[String; COLUMNS]>);
 
@@ -12,6 +15,7 @@ impl<const COLUMNS: usize> Table<COLUMNS> {
         rows: impl IntoIterator<Item = [String; COLUMNS]>,
     ) -> Self {
         let head = std::iter::once(head.map(str::to_owned));
+        let rows = rows.into_iter().map(|row| row.map(|cell| printable(&cell)));
         Self(head.chain(rows).collect())
     }
 }
@@ -21,7 +25,8 @@ impl<const COLUMNS: usize> fmt::Display for Table<COLUMNS> {
         let Self(rows) = self;
         let widths: [usize; COLUMNS] = std::array::from_fn(|column| {
             let cells = rows.iter().map(|row| row[column].chars().count());
-            cells.max().unwrap_or_default()
+            let aligned = cells.filter(|chars| *chars <= ALIGNED_CHARS_MAX);
+            aligned.max().unwrap_or_default()
         });
         for row in rows {
             let cells = row.iter().zip(widths);
@@ -31,5 +36,32 @@ impl<const COLUMNS: usize> fmt::Display for Table<COLUMNS> {
             writeln!(f, "{}", line.trim_end())?;
         }
         Ok(())
+    }
+}
+
+/// Text from a peer with its control characters escaped, so that it stays on one line and cannot drive the terminal.
+pub(crate) fn printable(text: &str) -> String {
+    let mut printable = String::with_capacity(text.len());
+    for letter in text.chars() {
+        match letter.is_control() {
+            true => printable.extend(letter.escape_default()),
+            false => printable.push(letter),
+        }
+    }
+    printable
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_huge_cell_is_printed_whole_and_control_characters_are_escaped() {
+        let huge = "x".repeat(70_000);
+        let rows = [[huge.as_str(), "1"], ["a\n\x1b", "2"]].map(|row| row.map(str::to_owned));
+
+        let text = Table::new(["A", "B"], rows).to_string();
+
+        assert_eq!(text, format!("A          B\n{huge}  1\na\\n\\u{{1b}}  2\n"));
     }
 }

@@ -50,7 +50,7 @@ pub fn show(
     let wish = Wish::default();
     let first = Facts::ask(&door, &wish)?;
     if !once && std::io::stdout().is_terminal() {
-        return Watch::new(first).go(door).map_err(Error::Output);
+        return Watch::new(first).go(door);
     }
     thread::sleep(LOOK_ONCE);
     let then = Facts::ask(&door, &wish)?;
@@ -82,12 +82,12 @@ impl Watch {
         }
     }
 
-    fn go(mut self, door: Door) -> std::io::Result<()> {
+    fn go(mut self, door: Door) -> Result<(), Error> {
         let (tell, events) = mpsc::sync_channel(EVENTS_MAX);
         let by_signal = tell.clone();
-        signal::on_stop(move || drop(by_signal.send(Event::Stop)))?;
+        signal::on_stop(move || drop(by_signal.send(Event::Stop))).map_err(Error::Output)?;
         // A panic gives the terminal back as well: this puts itself before what is done then.
-        let terminal = ratatui::try_init();
+        let terminal = ratatui::try_init().map_err(Error::Output);
         let seen = terminal.and_then(|mut terminal| {
             let asks = ask(door, tell.clone());
             read_keys(tell);
@@ -102,7 +102,7 @@ impl Watch {
         terminal: &mut DefaultTerminal,
         events: &Receiver<Event>,
         asks: &SyncSender<Wish>,
-    ) -> std::io::Result<()> {
+    ) -> Result<(), Error> {
         loop {
             let view = View::of(
                 self.before.as_ref(),
@@ -110,14 +110,16 @@ impl Watch {
                 &self.wish,
                 self.trouble.as_ref(),
             );
-            terminal.draw(|frame| draw::draw(frame, &view))?;
+            terminal
+                .draw(|frame| draw::draw(frame, &view))
+                .map_err(Error::Output)?;
             let left = self.due.map_or(LOOK_EVERY, |due| {
                 due.saturating_duration_since(Instant::now())
             });
             match events.recv_timeout(left) {
                 Ok(Event::Key(key)) if !self.on_key(key) => return Ok(()),
                 Ok(Event::Key(_) | Event::Resized) => {}
-                Ok(Event::Told(told)) => self.on_told(*told),
+                Ok(Event::Told(told)) => self.on_told(*told)?,
                 Ok(Event::Stop) | Err(RecvTimeoutError::Disconnected) => return Ok(()),
                 Err(RecvTimeoutError::Timeout) => {}
             }
@@ -129,13 +131,17 @@ impl Watch {
         }
     }
 
-    fn on_told(&mut self, told: Result<Facts, StatusError>) {
+    /// Keeps the last view while the node is down. A refusal ends the command.
+    fn on_told(&mut self, told: Result<Facts, StatusError>) -> Result<(), StatusError> {
         match told {
             Ok(facts) => {
                 self.before = Some(std::mem::replace(&mut self.now, facts));
                 self.trouble = None;
             }
-            Err(error) => self.trouble = Some(error),
+            Err(error) if error.is_transient() => self.trouble = Some(error),
+            // The selected node may have left the cluster: ask again, for the first node.
+            Err(_) if self.wish.node.is_some() => (self.wish.node, self.is_outdated) = (None, true),
+            Err(error) => return Err(error),
         }
         let rest = if self.is_outdated {
             Duration::ZERO
@@ -143,6 +149,7 @@ impl Watch {
             LOOK_EVERY
         };
         self.due = Some(Instant::now() + rest);
+        Ok(())
     }
 
     /// Whether somebody wants to see more.
@@ -211,4 +218,22 @@ fn read_keys(tell: SyncSender<Event>) {
             }
         }
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_outage_keeps_the_view_and_a_refusal_ends_the_command() {
+        let mut watch = Watch::new(view::tests::facts(10, 1));
+        let refusal = || Err(StatusError::Refused("authentication failed".to_owned()));
+
+        let outage = watch.on_told(Err(StatusError::Unavailable("starting".to_owned())));
+        assert!(outage.is_ok() && watch.trouble.is_some());
+
+        watch.wish.node = Some("02".to_owned());
+        assert!(watch.on_told(refusal()).is_ok() && watch.wish.node.is_none());
+        assert!(watch.on_told(refusal()).is_err());
+    }
 }

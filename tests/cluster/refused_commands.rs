@@ -1,1 +1,491 @@
-//! A refused command fails and prints nothing to standard output.
+//! No command exits 0, or writes to standard output, after a refusal: every command against a mock on loopback and against a real node.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::process::{Command, Output, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use rollcall_tests::program::{binary, signal};
+use rollcall_tests::{Options, Rollcall};
+use serde_json::json;
+
+const TOKEN: &str = "a-token-nobody-guesses";
+const TOKEN_VARIABLE: &str = "ROLLCALL__ADMIN__TOKEN";
+
+/// Every command that uses the admin API. The words in capitals stand for the files in `FILES`.
+const ADMIN_COMMANDS: [&str; 23] = [
+    "status",
+    "status --json",
+    "status --wait 0",
+    "top",
+    "top --once",
+    "drain n1",
+    "drain n1 --cancel",
+    "copies 2",
+    "meta add n1",
+    "meta remove n1",
+    "meta replace n1 n2",
+    "meta recover",
+    "meta recover --yes",
+    "moves pause",
+    "moves resume",
+    "center add west 127.0.0.1:1",
+    "center remove west",
+    "backup",
+    "restore BACKUP",
+    "restore EMPTY",
+    "access add-key orders",
+    "access remove-key orders",
+    "access list",
+];
+/// Every command that inspects a session.
+const SESSION_COMMANDS: [&str; 3] = ["show shop", "clients", "who 127.0.0.1"];
+/// Every command that uses the `/v1` API.
+const CLIENT_COMMANDS: [&str; 5] = [
+    "publish shop 127.0.0.1:80",
+    "publish shop 127.0.0.1:80 --while pwd",
+    "subscribe shop",
+    "subscribe shop --once",
+    "list",
+];
+/// The commands that send no request.
+const LOCAL_COMMANDS: [&str; 8] = [
+    "serve",
+    "check-config",
+    "journal",
+    "tls",
+    "demo",
+    "completions",
+    "man",
+    "help",
+];
+const FILES: [(&str, &str); 3] = [
+    (
+        "BACKUP",
+        r#"{"values":[{"dataId":"a","instanceId":"i","group":"g","data":"1"},{"dataId":"b","instanceId":"i","group":"g","data":"2"}]}"#,
+    ),
+    ("EMPTY", r#"{"values":[],"clientsOff":[]}"#),
+    ("ERROR", r#"{"success":false,"message":"no"}"#),
+];
+
+const SUCCESS: &str = r#"{"success":true}"#;
+const FAILURE: &str = r#"{"success":false,"message":"the reason"}"#;
+const STATUS: &str = r#"{"cluster":null,"troubles":[],"nodes":[]}"#;
+const LOAD: &str = r#"{"upMs":1,"residentBytes":1,"cores":[]}"#;
+const BUSIEST: &str = r#"{"services":[],"silent":[]}"#;
+const LIST: &str = r#"{"version":"1","providers":[{"value":"127.0.0.1:80"}]}"#;
+
+fn every_command() -> impl Iterator<Item = &'static str> {
+    ADMIN_COMMANDS
+        .into_iter()
+        .chain(SESSION_COMMANDS)
+        .chain(CLIENT_COMMANDS)
+}
+
+/// A server that sends scripted responses in order, and repeats the last.
+struct Mock {
+    address: SocketAddr,
+    is_over: Arc<AtomicBool>,
+}
+
+impl Mock {
+    fn start(responses: Vec<Vec<u8>>) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let address = listener.local_addr().expect("it is bound");
+        let is_over = Arc::new(AtomicBool::new(false));
+        let is_dropped = Arc::clone(&is_over);
+        thread::spawn(move || {
+            let streams = listener.incoming().map_while(Result::ok);
+            let streams = streams.take_while(|_| !is_dropped.load(Ordering::SeqCst));
+            for (number, mut stream) in streams.enumerate() {
+                read_request(&stream);
+                // The command may have exited.
+                let _ = stream.write_all(&responses[number.min(responses.len() - 1)]);
+            }
+        });
+        Self { address, is_over }
+    }
+}
+
+impl Drop for Mock {
+    fn drop(&mut self) {
+        self.is_over.store(true, Ordering::SeqCst);
+        // Wakes the thread from `accept`.
+        let _ = TcpStream::connect(self.address);
+    }
+}
+
+fn read_request(stream: &TcpStream) {
+    let mut reader = BufReader::new(stream);
+    let head = reader.by_ref().lines().map_while(Result::ok);
+    let head = head.take_while(|line| !line.is_empty());
+    let lengths =
+        head.filter_map(|line| line.strip_prefix("Content-Length: ")?.parse::<u64>().ok());
+    let length = lengths.sum();
+    let _ = reader.take(length).read_to_end(&mut Vec::new());
+}
+
+fn response(status: u16, body: &str) -> Vec<u8> {
+    let length = body.len();
+    format!("HTTP/1.0 {status} X\r\nLocation: /elsewhere\r\nContent-Length: {length}\r\n\r\n{body}")
+        .into_bytes()
+}
+
+fn ok(body: &str) -> Vec<u8> {
+    response(200, body)
+}
+
+fn command(line: &str, at: SocketAddr) -> Command {
+    let mut command = Command::new(binary());
+    command
+        .args(line.split(' '))
+        .args(["--http", &at.to_string()]);
+    command
+        .env_remove(TOKEN_VARIABLE)
+        .env_remove("ROLLCALL_CONFIG");
+    command
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
+    command
+}
+
+fn run(line: &str, at: SocketAddr, token: Option<&str>) -> Output {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    for (name, text) in FILES {
+        std::fs::write(directory.path().join(name), text).expect("a file of ours");
+    }
+    let mut command = command(line, at);
+    command.current_dir(directory.path());
+    command.envs(token.map(|token| (TOKEN_VARIABLE, token)));
+    command.output().expect("the binary runs")
+}
+
+#[track_caller]
+fn assert_refused(line: &str, output: &Output, printed_before: &str, error: &str) {
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{line}: {output:?}");
+    assert_eq!(
+        String::from_utf8_lossy(&output.stdout),
+        printed_before,
+        "{line}"
+    );
+    assert!(stderr.starts_with("rollcall: "), "{line}: {stderr}");
+    assert!(
+        stderr.contains(error),
+        "{line}: expected {error:?} in {stderr:?}"
+    );
+}
+
+fn assert_all_refused(cases: Vec<(Vec<u8>, &str)>) {
+    for (response, error) in cases {
+        let mock = Mock::start(vec![response]);
+        for line in every_command() {
+            let output = run(line, mock.address, None);
+
+            assert_refused(line, &output, "", error);
+            let controls = output.stderr.iter().filter(|it| it.is_ascii_control());
+            assert_eq!(controls.count(), 1, "{line}: one plain line: {output:?}");
+        }
+    }
+}
+
+#[test]
+fn the_tables_name_every_command() {
+    let subcommands = |words: &[&str]| -> Vec<String> {
+        let help = Command::new(binary()).args(words).arg("--help").output();
+        let help = String::from_utf8(help.expect("the binary runs").stdout).expect("text");
+        let rows = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+        let names = rows.map_while(|row| row.split_whitespace().next());
+        let names = names.filter(|name| !LOCAL_COMMANDS.contains(name));
+        names.map(str::to_owned).collect()
+    };
+    let is_covered = |start: &str| every_command().any(|line| line.starts_with(start));
+
+    let names = subcommands(&[]);
+
+    assert!(names.len() > 10, "{names:?}");
+    for name in names {
+        assert!(is_covered(&name), "{name}");
+        for inner in subcommands(&[&name]) {
+            assert!(is_covered(&format!("{name} {inner}")), "{name} {inner}");
+        }
+    }
+}
+
+#[test]
+fn an_error_status_fails_every_command() {
+    assert_all_refused(vec![
+        (response(400, FAILURE), "the reason"),
+        (
+            response(401, FAILURE),
+            "authentication required: set ROLLCALL__ADMIN__TOKEN",
+        ),
+        (response(403, FAILURE), "permission denied"),
+        (response(404, "<html>\n</html>"), "use --http"),
+        (response(429, FAILURE), "HTTP 429: the reason"),
+        (response(500, SUCCESS), "HTTP 500"),
+        (response(502, "[]"), "HTTP 502"),
+        (response(503, STATUS), "retry"),
+        (response(302, ""), "redirects are not followed"),
+        (response(304, ""), "HTTP 304"),
+        (response(204, ""), "HTTP 204"),
+    ]);
+}
+
+#[test]
+fn a_failure_with_status_200_fails_every_command() {
+    let with_results =
+        r#"{"success":false,"message":7,"troubles":[],"nodes":[],"version":"1","providers":[]}"#;
+
+    assert_all_refused(vec![
+        (ok(FAILURE), "the reason"),
+        (ok(r#"{"success":false}"#), "refused the request"),
+        (ok(with_results), "refused the request"),
+        (
+            ok(r#"{"success":false,"message":"a\nb\u001b"}"#),
+            r"a\nb\u{1b}",
+        ),
+    ]);
+}
+
+#[test]
+fn a_response_that_no_node_sends_fails_every_command() {
+    let bodies = [
+        "",
+        "ok",
+        "null",
+        "[1]",
+        r#"{"other":[]}"#,
+        r#"{"values":[],"cl"#,
+    ];
+    let mut responses = Vec::from(bodies.map(ok));
+    responses.push(b"SSH-2.0-mock\r\n".to_vec());
+    responses.push(b"HTTP/1.0 200 OK\r\n\r\n\xff".to_vec());
+
+    assert_all_refused(
+        responses
+            .into_iter()
+            .map(|it| (it, "unexpected response from"))
+            .collect(),
+    );
+}
+
+#[test]
+fn a_response_that_breaks_off_fails_every_command() {
+    let short =
+        |body: &str| format!("HTTP/1.0 200 OK\r\ncontent-length: 999\r\n\r\n{body}").into_bytes();
+
+    assert_all_refused(vec![
+        (Vec::new(), "connection closed without a response"),
+        (b"HTTP/1.0 200 OK\r\n".to_vec(), "incomplete response"),
+        (short("[]"), "incomplete response"),
+        (short(SUCCESS), "incomplete response"),
+    ]);
+}
+
+#[test]
+fn a_confirmation_without_its_result_is_an_error() {
+    for body in [SUCCESS, r#"{"success":true,"data":{}}"#] {
+        let mock = Mock::start(vec![ok(body)]);
+        for line in [
+            "access add-key orders",
+            "meta recover --yes",
+            "backup",
+            "show shop",
+        ] {
+            assert_refused(
+                line,
+                &run(line, mock.address, None),
+                "",
+                "unexpected response",
+            );
+        }
+    }
+}
+
+#[test]
+fn a_refusal_after_the_first_step_fails_the_command() {
+    let draining = r#"{"cluster":"c","troubles":[],"nodes":[{"name":"n1","roles":"data","version":"1","slots":{"owned":2,"copied":3}}]}"#;
+    let unsettled = r#"{"cluster":null,"troubles":["starting"],"nodes":[]}"#;
+    let cases: [(&str, &[&str], &str, &str); 10] = [
+        (
+            "restore BACKUP",
+            &[SUCCESS],
+            "",
+            "restored only 1 of 2 settings",
+        ),
+        (
+            "meta replace n1 n2",
+            &[SUCCESS],
+            "",
+            "`rollcall meta remove n1`",
+        ),
+        ("drain n1", &[SUCCESS], "", "progress is unknown"),
+        (
+            "drain n1",
+            &[SUCCESS, draining],
+            "n1: 5 slots left\n",
+            "progress is unknown",
+        ),
+        ("status --json --wait 100", &[unsettled], "", "the reason"),
+        ("top --once", &[STATUS, LOAD], "", "the reason"),
+        (
+            "top --once",
+            &[STATUS, LOAD, BUSIEST, STATUS, LOAD],
+            "",
+            "the reason",
+        ),
+        (
+            "who 127.0.0.1",
+            &[r#"["127.0.0.1:1","127.0.0.1:2"]"#, "{}"],
+            "",
+            "the reason",
+        ),
+        ("subscribe shop", &[LIST], "+ 127.0.0.1:80\n", "the reason"),
+        (
+            "publish shop 127.0.0.1:80 --while true",
+            &[SUCCESS],
+            "",
+            "was not deregistered",
+        ),
+    ];
+
+    for (line, accepted, printed, error) in cases {
+        for status in [200, 401, 500] {
+            let responses = accepted.iter().map(|body| ok(body));
+            let mock = Mock::start(responses.chain([response(status, FAILURE)]).collect());
+
+            assert_refused(line, &run(line, mock.address, None), printed, error);
+        }
+    }
+}
+
+#[test]
+fn subscribe_retries_an_unavailable_node_until_it_is_refused() {
+    let empty = r#"{"version":"2","providers":[]}"#;
+    let mock = Mock::start(vec![
+        ok(LIST),
+        response(503, FAILURE),
+        response(304, ""),
+        ok(empty),
+        response(403, FAILURE),
+    ]);
+
+    let output = run("subscribe shop", mock.address, None);
+
+    let printed = "+ 127.0.0.1:80\n- 127.0.0.1:80\n";
+    assert_refused("subscribe", &output, printed, "permission denied");
+}
+
+#[test]
+fn publish_reports_a_failed_renewal_at_once_and_exits_with_1_if_it_was_refused() {
+    for (status, code) in [(403, 1), (503, 0)] {
+        let mock = Mock::start(vec![ok(SUCCESS), response(status, FAILURE), ok(SUCCESS)]);
+        let publish = command("publish shop 127.0.0.1:80", mock.address).spawn();
+        let mut publish = publish.expect("the binary runs");
+        let mut errors = BufReader::new(publish.stderr.take().expect("piped")).lines();
+
+        let first = errors.next().expect("a line").expect("text");
+        signal(publish.id(), "TERM");
+        let output = publish.wait_with_output().expect("it exits");
+
+        assert!(first.contains("cannot renew the registration"), "{first}");
+        assert_eq!((output.status.code(), output.stdout.len()), (Some(code), 0));
+    }
+}
+
+#[test]
+fn publish_succeeds_if_its_provider_is_already_gone() {
+    let mock = Mock::start(vec![ok(SUCCESS), response(404, FAILURE)]);
+
+    let output = run("publish shop 127.0.0.1:80 --while true", mock.address, None);
+
+    assert_eq!(output.status.code(), Some(0), "{output:?}");
+}
+
+#[test]
+fn a_saved_error_is_not_restored() {
+    let mock = Mock::start(vec![ok(SUCCESS)]);
+
+    let output = run("restore ERROR", mock.address, None);
+
+    assert_refused("restore", &output, "", "the file is not a backup");
+}
+
+#[test]
+fn extreme_values_in_a_response_are_printed() {
+    let (huge, most) = ("x".repeat(70_000), u64::MAX);
+    let status = json!({"cluster": huge, "inStep": true, "troubles": [], "nodes": [
+        {"name": huge, "roles": "data", "version": "1", "slots": {"owned": most, "copied": most}}]});
+    let busiest = json!({"silent": [], "services": [
+        {"dataInfoId": huge, "changesPerSecond": 1e300, "changedMsAgo": most, "publishers": most, "subscribers": most}]});
+    let digest = json!({"PUB": [
+        {"dataId": "shop", "group": "g", "sourceAddress": {"addressString": "127.0.0.1:1"}, "dataList": [{"object": huge}]}]});
+    let [status, busiest, digest] = [status, busiest, digest].map(|it| ok(&it.to_string()));
+    let look = vec![status.clone(), ok(LOAD), busiest];
+
+    for (line, responses) in [
+        ("status --wait 0", vec![status]),
+        ("show shop", vec![digest]),
+        ("top --once", [look.clone(), look].concat()),
+    ] {
+        let mock = Mock::start(responses);
+
+        let output = run(line, mock.address, None);
+
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(0), "{line}: {stderr}");
+        assert!(
+            String::from_utf8_lossy(&output.stdout).contains("xxxxxxxx"),
+            "{line}"
+        );
+    }
+}
+
+/// A node that serves nothing without the token or an access key.
+fn protected_node() -> Rollcall {
+    let node = Rollcall::with(Options::cores(1).with_nacos().set("admin.token", TOKEN));
+    let added = run("access add-key orders", node.addresses.meta, Some(TOKEN));
+    assert!(added.status.success(), "{added:?}");
+    node
+}
+
+#[test]
+fn a_node_refuses_every_command_without_valid_credentials() {
+    let node = protected_node();
+    let at = node.addresses.session;
+    let backup = run("backup", at, Some(TOKEN));
+    assert!(
+        backup.status.success() && backup.stdout.starts_with(b"{\"values\":[{"),
+        "{backup:?}"
+    );
+
+    for line in ADMIN_COMMANDS.into_iter().chain(SESSION_COMMANDS) {
+        let error = "authentication required: set ROLLCALL__ADMIN__TOKEN";
+        assert_refused(line, &run(line, at, None), "", error);
+    }
+    for line in CLIENT_COMMANDS {
+        assert_refused(line, &run(line, at, None), "", TOKEN_VARIABLE);
+    }
+    let wrong = run("backup", at, Some("another-token-of-some-length"));
+    assert_refused("backup", &wrong, "", "authentication failed");
+}
+
+#[test]
+fn the_wrong_port_of_a_node_fails_the_command() {
+    let node = protected_node();
+    let refuses = |line: &str, at| assert_refused(line, &run(line, at, Some(TOKEN)), "", "--http");
+
+    for line in ADMIN_COMMANDS.into_iter().chain(SESSION_COMMANDS) {
+        refuses(line, node.nacos());
+    }
+    for line in SESSION_COMMANDS.into_iter().chain(CLIENT_COMMANDS) {
+        refuses(line, node.addresses.meta);
+    }
+    for line in every_command() {
+        refuses(line, node.addresses.bolt);
+    }
+}

@@ -9,6 +9,7 @@ use ratatui::text::{Line, Span, Text};
 use ratatui::widgets::{Cell, Paragraph, Row, Table, Wrap};
 
 use super::view::{Order, View};
+use crate::table::printable;
 
 /// From so many lines on there is room between the parts.
 const ROOMY_LINES: u16 = 34;
@@ -21,6 +22,8 @@ const BAR_COLUMNS: usize = 10;
 const CORE_LINES_MAX: usize = 3;
 /// How full something is, in one column.
 const LEVELS: [&str; 8] = ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
+/// More than any terminal has columns.
+const DRAWN_CHARS_MAX: usize = 2_000;
 /// Where nobody says how wide it may be.
 const TEXT_COLUMNS: u16 = 120;
 
@@ -102,7 +105,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, view: &View) {
 fn draw_title(frame: &mut Frame<'_>, view: &View, area: Rect) {
     let bar = Style::new().reversed();
     frame.render_widget(
-        Line::from(format!(" Rollcall: {}", view.title))
+        Line::from(format!(" Rollcall: {}", clipped(&view.title)))
             .style(bar)
             .bold(),
         area,
@@ -122,7 +125,7 @@ fn draw_title(frame: &mut Frame<'_>, view: &View, area: Rect) {
 fn health_of(view: &View) -> Text<'_> {
     match &view.faults[..] {
         [] => Text::from("All is well.").green(),
-        faults => Text::from_iter(faults.iter().map(|fault| Line::from(fault.as_str()))).red(),
+        faults => Text::from_iter(faults.iter().map(|fault| Line::from(clipped(fault)))).red(),
     }
 }
 
@@ -290,11 +293,17 @@ fn head_of<const COLUMNS: usize>(
 }
 
 fn plain(text: &str) -> Cell<'static> {
-    Cell::from(text.to_owned())
+    Cell::from(clipped(text))
 }
 
 fn number(text: &str) -> Cell<'static> {
     Cell::from(Text::from(text.to_owned()).right_aligned())
+}
+
+/// Text from a node, safe to draw: the terminal library counts columns in 16 bits.
+fn clipped(text: &str) -> String {
+    let start: String = text.chars().take(DRAWN_CHARS_MAX).collect();
+    printable(&start)
 }
 
 /// Services of one company begin alike.

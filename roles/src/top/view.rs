@@ -166,9 +166,12 @@ impl Between {
     fn counts(&self, resident_bytes: u64) -> Vec<[String; 3]> {
         let now = &self.now;
         let count = |name: &str, count, rate| [name.to_owned(), figures::count(count), rate];
-        let published = self.rate(|it| it.requests_publish + it.requests_unpublish);
-        let subscribed = self.rate(|it| it.requests_subscribe + it.requests_unsubscribe);
-        let asked = |it: &Stats| it.dns_answered + it.dns_truncated;
+        let published = self.rate(|it| it.requests_publish.saturating_add(it.requests_unpublish));
+        let subscribed = self.rate(|it| {
+            it.requests_subscribe
+                .saturating_add(it.requests_unsubscribe)
+        });
+        let asked = |it: &Stats| it.dns_answered.saturating_add(it.dns_truncated);
         let mut counts = vec![
             count("Bolt clients", now.connections_bolt, String::new()),
             count("Nacos clients", now.connections_nacos, String::new()),
@@ -207,7 +210,10 @@ impl Between {
 
     fn memory(&self, resident_bytes: u64) -> String {
         let mut kinds: Vec<_> = self.now.memory().collect();
-        let known = kinds.iter().map(|(_, bytes)| bytes).sum();
+        let known = kinds
+            .iter()
+            .map(|(_, bytes)| *bytes)
+            .fold(0, u64::saturating_add);
         kinds.push(("other", resident_bytes.saturating_sub(known)));
         kinds.retain(|(_, bytes)| *bytes > 0);
         kinds.sort_by_key(|(_, bytes)| std::cmp::Reverse(*bytes));
