@@ -88,7 +88,7 @@ impl Beat {
             });
         };
         let instance = serde_json::from_str(json);
-        let instance = instance.map_err(|error| format!("beat: {error}"))?;
+        let instance = instance.map_err(|error| format!("invalid beat parameter: {error}"))?;
         Ok(Self {
             instance,
             is_whole: true,

@@ -75,10 +75,13 @@ impl TryFrom<Said> for Instance {
     fn try_from(said: Said) -> Result<Self, String> {
         let ip = said.ip.unwrap_or_default();
         if !is_host(&ip) {
-            return Err(format!("ip {ip:?} of the instance is no host"));
+            return Err(format!(
+                "invalid ip {ip:?}: expected an IP address or host name"
+            ));
         }
         let port = said.port.unwrap_or_default();
-        let port = u16::try_from(port).map_err(|_| format!("port {port} is none"))?;
+        let port =
+            u16::try_from(port).map_err(|_| format!("invalid port {port}: expected 0 to 65535"))?;
         let cluster = said.cluster_name.filter(|name| !name.is_empty());
         let metadata = said.metadata.unwrap_or_default().into_iter();
         Ok(Self {
@@ -119,7 +122,9 @@ impl Instance {
     /// The instance in the parameters of an HTTP request (`nacos.md` 2.9).
     pub fn of_form(form: &Form) -> Result<Self, String> {
         let port = form.value("port").unwrap_or_default();
-        let port = port.parse().map_err(|_| format!("port {port:?} is none"))?;
+        let port = port
+            .parse()
+            .map_err(|_| format!("invalid port {port:?}: expected 0 to 65535"))?;
         let plain = Said {
             ip: form.value("ip").map(str::to_owned),
             port: Some(port),
@@ -139,7 +144,8 @@ impl Instance {
         let is_so = |text: &str| !is_no(text);
         if let Some(weight) = form.value("weight") {
             let number = weight.parse().ok().filter(|it: &f64| !it.is_nan());
-            let number = number.ok_or_else(|| format!("weight {weight:?} is no number"))?;
+            let number =
+                number.ok_or_else(|| format!("invalid weight {weight:?}: expected a number"))?;
             self.weight = number.clamp(0.0, WEIGHT_MAX);
         }
         self.healthy = form.value("healthy").map_or(self.healthy, is_so);
@@ -199,7 +205,7 @@ impl Instance {
 pub fn metadata_of(text: &str) -> Result<Vec<(String, String)>, String> {
     if text.trim_start().starts_with('{') {
         let object: BTreeMap<String, Value> = serde_json::from_str(text)
-            .map_err(|error| format!("metadata is no JSON object: {error}"))?;
+            .map_err(|error| format!("metadata is not a valid JSON object: {error}"))?;
         let pairs = object.into_iter();
         return Ok(pairs
             .filter_map(|(key, value)| Some((key, text_of(value)?)))
@@ -208,7 +214,9 @@ pub fn metadata_of(text: &str) -> Result<Vec<(String, String)>, String> {
     let pairs = text.split(',').filter(|pair| !pair.trim().is_empty());
     let pairs = pairs.map(|pair| match pair.split_once('=') {
         Some((key, value)) => Ok((key.trim().to_owned(), value.to_owned())),
-        None => Err(format!("metadata {pair:?} is no key=value")),
+        None => Err(format!(
+            "invalid metadata entry {pair:?}: expected key=value"
+        )),
     });
     pairs.collect()
 }

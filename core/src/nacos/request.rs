@@ -163,14 +163,14 @@ impl Misunderstood {
 impl fmt::Display for Misunderstood {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unreadable(why) => write!(f, "the request cannot be read: {why}"),
+            Self::Unreadable(why) => write!(f, "malformed request: {why}"),
             Self::UnknownType(name) => write!(
                 f,
-                "{name} is not served here: this registry does naming, and no configuration"
+                "unsupported request type {name:?}: Rollcall implements only the Nacos naming service"
             ),
             Self::Bad(field) => write!(
                 f,
-                "{field} is missing, or longer than {} bytes",
+                "{field} is missing, invalid or longer than {} bytes",
                 limits::NAME_BYTES_MAX
             ),
         }

@@ -128,7 +128,10 @@ impl Answer {
                     Configuration::Query => NO_SUCH_CONFIGURATION,
                     _ => NOT_DONE,
                 };
-                response.fail(code, "no configuration is kept here");
+                response.fail(
+                    code,
+                    "Rollcall does not implement the Nacos configuration service",
+                );
             }
             Self::Refused { code, message } => response.fail(*code, message),
             _ => {}

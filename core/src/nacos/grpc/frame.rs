@@ -59,12 +59,12 @@ impl Fault {
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Other => "no HTTP/2",
-            Self::Protocol => "a frame that may not come there",
-            Self::Window => "more bytes than were allowed",
-            Self::TooLong => "a frame of a wrong length",
-            Self::Heads => "a head that cannot be read",
-            Self::TooMuch => "a head that is too long",
+            Self::Other => "invalid HTTP/2 connection preface",
+            Self::Protocol => "unexpected HTTP/2 frame",
+            Self::Window => "HTTP/2 flow control violation",
+            Self::TooLong => "invalid HTTP/2 frame size",
+            Self::Heads => "invalid HTTP/2 header block",
+            Self::TooMuch => "HTTP/2 header block too large",
         })
     }
 }
