@@ -33,7 +33,7 @@ mod signing;
 mod voters;
 
 #[cfg(test)]
-mod fake;
+pub(crate) mod fake;
 #[cfg(test)]
 mod tests;
 

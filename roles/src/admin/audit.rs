@@ -159,9 +159,17 @@ fn of_body(body: &[u8]) -> String {
 /// The field of a request that holds what is stored.
 const STORED: &str = "data";
 
+/// Hides stored values at any depth: a backup nests them in a list. The parser bounds the depth.
 fn mask(value: &mut Value) {
-    if let Some(stored) = value.get_mut(STORED) {
-        *stored = "***".into();
+    match value {
+        Value::Object(fields) => {
+            if let Some(stored) = fields.get_mut(STORED) {
+                *stored = "***".into();
+            }
+            fields.values_mut().for_each(mask);
+        }
+        Value::Array(values) => values.iter_mut().for_each(mask),
+        _ => (),
     }
 }
 
@@ -197,6 +205,11 @@ mod tests {
         assert_eq!(of_body(b"ips=10.0.0.7&app=pay"), "ips=10.0.0.7&app=pay");
         assert_eq!(of_body(b"data=s3cret&x=1"), "data=***&x=1");
         assert_eq!(of_body(b""), "");
+        let backup = br#"{"values":[{"dataId":"a","data":"s3cret"}]}"#;
+        assert_eq!(
+            of_body(backup),
+            r#"{"values":[{"dataId":"a","data":"***"}]}"#
+        );
         for broken in [
             &put[..put.len() - 1],
             b"[\"data\", \"s3cret",

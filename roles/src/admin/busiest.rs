@@ -37,8 +37,8 @@ pub(crate) struct Busy {
 
 /// `/api/services/busiest?named=`: with this in their names.
 pub(super) async fn show(node: &dyn Node, asked: &Asked) -> Response {
-    let named = asked.params.value("named").unwrap_or_default().to_owned();
-    let told = everywhere::<Vec<BusyRow>>(node, Survey::Busiest(named)).await;
+    let named = asked.params.value("named").unwrap_or_default();
+    let told = everywhere(node, Survey::Busiest(named.to_owned()), here(node, named)).await;
     let rows = most(told.by.into_iter().flat_map(|(_, rows)| rows));
     let ids: Vec<_> = rows
         .iter()
@@ -46,9 +46,11 @@ pub(super) async fn show(node: &dyn Node, asked: &Asked) -> Response {
         .collect();
     let mut followed = BTreeMap::<DataInfoId, u64>::new();
     if !ids.is_empty() {
-        let told = everywhere::<Vec<(DataInfoId, u64)>>(node, Survey::Followed(ids)).await;
+        let survey = Survey::Followed(ids.clone());
+        let told = everywhere(node, survey, followed_here(node, &ids)).await;
         for (id, clients) in told.by.into_iter().flat_map(|(_, told)| told) {
-            *followed.entry(id).or_default() += clients;
+            let total = followed.entry(id).or_default();
+            *total = total.saturating_add(clients);
         }
     }
     let services = rows.into_iter().map(|row| Busy {

@@ -5,8 +5,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 
+use rollcall_core::link::Advertised;
 use rollcall_core::machine::Instant;
 use rollcall_core::message::Boxes;
+use rollcall_core::meta::cluster::Node as Listed;
 use rollcall_core::meta::{Applied, MetaCommand, MetaState};
 use rollcall_core::names::{CoreId, DataInfoId, NodeId, RegisterId, Scope};
 use rollcall_core::publisher::{Holder, Publisher};
@@ -20,7 +22,7 @@ use rollcall_core::session::pushes::TopicKey;
 use rollcall_core::slots::{NodeState, Row, Slot};
 use rollcall_core::stats::Stats;
 
-use crate::meta::Resumed;
+use crate::meta::{Resumed, Times};
 
 use super::digests::Digest;
 use super::node::{
@@ -59,6 +61,10 @@ pub(super) struct FakeNode {
     /// How often a producer let others have their turn.
     pub(super) rests: Cell<usize>,
     pub(super) whole_answer: WholeAnswer,
+    /// Its cluster; `None` for a single node.
+    pub(super) cluster: RefCell<Option<ClusterFacts>>,
+    /// What its peers answer, in the order of the queries; after that they do not respond.
+    pub(super) peer_answers: RefCell<Vec<String>>,
 }
 
 pub(super) const CLIENT: &str = "127.0.0.1:58568";
@@ -144,6 +150,40 @@ pub(super) fn with_cores(cores: Vec<FakeCore>) -> FakeNode {
         asked: Cell::default(),
         rests: Cell::default(),
         whole_answer: WholeAnswer::default(),
+        cluster: RefCell::default(),
+        peer_answers: RefCell::default(),
+    }
+}
+
+/// A cluster of the nodes n1 and n2, as n1 sees it.
+pub(crate) fn two_nodes() -> ClusterFacts {
+    let node = |number: u64| Listed {
+        id: NodeId(number),
+        incarnation: 1,
+        name: format!("n{number}").as_str().into(),
+        roles: Roles::ALL,
+        advertised: Advertised {
+            links: format!("10.0.0.{number}:9610").into(),
+            clients: None,
+        },
+        zone: "DEFAULT_ZONE".into(),
+        weight: 2,
+        version: "1.0.0".into(),
+        remembers: true,
+    };
+    ClusterFacts {
+        name: "test".into(),
+        id: Some(1),
+        node: NodeId(1),
+        epoch: 1,
+        generation: 0,
+        place: 1,
+        leader: Some(NodeId(1)),
+        is_in_step: true,
+        nodes: vec![node(1), node(2)],
+        slots: None,
+        health: None,
+        commits: Times::default(),
     }
 }
 
@@ -422,7 +462,7 @@ impl Node for Rc<FakeNode> {
     }
 
     fn cluster(&self) -> Option<ClusterFacts> {
-        None
+        self.cluster.borrow().clone()
     }
 
     fn slot_of(&self, _: &DataInfoId) -> Option<(Slot, Row)> {
@@ -434,7 +474,9 @@ impl Node for Rc<FakeNode> {
     }
 
     fn digest_of(&self, _: NodeId, _: Digest) -> Pending<Option<Vec<u8>>> {
-        Box::pin(std::future::ready(None))
+        let mut answers = self.peer_answers.borrow_mut();
+        let answer = (!answers.is_empty()).then(|| answers.remove(0).into_bytes());
+        Box::pin(std::future::ready(answer))
     }
 
     fn set_state(&self, _: NodeId, _: NodeState) -> Pending<Result<(), NotProposed>> {

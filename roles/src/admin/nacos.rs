@@ -287,7 +287,7 @@ fn subscriber(view: View, row: &RegistrationRow) -> Value {
 async fn members(node: &dyn Node, asked: &Asked) -> Result<Value, Problem> {
     let clients = clients_of_all(node, asked).await?;
     let known: Vec<_> = clients.iter().filter_map(|(_, count)| *count).collect();
-    let total: u64 = known.iter().sum();
+    let total = known.iter().copied().fold(0, u64::saturating_add);
     let average = total as f64 / known.len().max(1) as f64;
     let detail = clients.iter().filter_map(|(address, count)| {
         let count = (*count)?.to_string();
@@ -349,7 +349,8 @@ pub(super) async fn send_away(
             let factor = factor.and_then(|it| it.trim_end_matches('f').parse().ok());
             let clients = clients_of_all(node, asked).await?;
             let known: Vec<_> = clients.iter().filter_map(|(_, count)| *count).collect();
-            let share = known.iter().sum::<u64>() as f64 / known.len().max(1) as f64;
+            let total = known.iter().copied().fold(0, u64::saturating_add);
+            let share = total as f64 / known.len().max(1) as f64;
             let most = share * (1.0 + factor.unwrap_or(LOADER_FACTOR));
             surplus(gather::counts(node).await?.connections, most)
         }

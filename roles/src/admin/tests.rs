@@ -7,6 +7,7 @@ mod discovery;
 mod health;
 mod meta;
 mod nacos;
+mod peers;
 mod requests;
 mod session;
 

@@ -117,10 +117,11 @@ pub(super) async fn page(visit: &Visit<'_>) -> Markup {
         after: asked("after").parse().ok(),
     };
     let is_begun = wanted.after.is_some();
-    let told = everywhere::<Connected>(visit.node, Survey::Connections(wanted.clone())).await;
-    let (mut all, mut count) = (First::new(), 0);
+    let survey = Survey::Connections(wanted.clone());
+    let told = everywhere(visit.node, survey, here(visit.node, &wanted)).await;
+    let (mut all, mut count) = (First::new(), 0_u64);
     for (name, connected) in told.by {
-        count += connected.count;
+        count = count.saturating_add(connected.count);
         for (address, row) in connected.first.rows {
             if let Some(entry) = all.entry(address) {
                 entry.or_insert((name.clone(), row));

@@ -6,7 +6,7 @@ use hyper::StatusCode;
 use maud::{Markup, html};
 use rollcall_io::http::Response;
 
-use super::connections::{Connected, Wanted};
+use super::connections::{Wanted, here};
 use super::survey::{Survey, everywhere};
 use super::{Visit, figures, page_alone, parts, redirect};
 use crate::admin::reply::{Came, Problem};
@@ -123,8 +123,10 @@ pub(super) async fn ask(visit: &Visit<'_>, deed: Deed) -> Result<Markup, Problem
 /// How many connections it would meet.
 async fn connected(visit: &Visit<'_>, ip: IpAddr, app: &str) -> u64 {
     let wanted = Wanted::at(ip, app);
-    let told = everywhere::<Connected>(visit.node, Survey::Connections(wanted)).await;
-    told.by.iter().map(|(_, connected)| connected.count).sum()
+    let survey = Survey::Connections(wanted.clone());
+    let told = everywhere(visit.node, survey, here(visit.node, &wanted)).await;
+    let counts = told.by.iter().map(|(_, connected)| connected.count);
+    counts.fold(0, u64::saturating_add)
 }
 
 /// What a browser is shown of an operator's change.

@@ -94,14 +94,15 @@ pub(super) async fn here(node: &dyn Node, id: &DataInfoId) -> Result<Kept, Unans
 /// `/console/service?id=`.
 pub(super) async fn page(visit: &Visit<'_>) -> Result<Markup, Problem> {
     let id = data_info_id("id", visit.value("id").ok_or(Problem::missing("id"))?)?;
-    let told = everywhere::<Kept>(visit.node, Survey::Service(id.clone())).await;
+    let survey = Survey::Service(id.clone());
+    let told = everywhere(visit.node, survey, here(visit.node, &id)).await;
     let mut whole = Kept::default();
     for (_, kept) in told.by {
         if kept.version > whole.version {
             (whole.version, whole.publishers) = (kept.version, kept.publishers);
             whole.listed = kept.listed;
         }
-        whole.subscribers += kept.subscribers;
+        whole.subscribers = whole.subscribers.saturating_add(kept.subscribers);
         whole.consumers.extend(kept.consumers);
     }
     whole.consumers.truncate(limits::CONSOLE_PARTIES_MAX);

@@ -76,7 +76,7 @@ impl Listed {
         if other.version > self.version {
             (self.version, self.publishers) = (other.version, other.publishers);
         }
-        self.clients += other.clients;
+        self.clients = self.clients.saturating_add(other.clients);
     }
 }
 
@@ -89,7 +89,8 @@ pub(super) async fn page(visit: &Visit<'_>) -> Markup {
     };
     let named = search.named.clone();
     let is_begun = !search.after.is_empty();
-    let told = everywhere::<Rows>(visit.node, Survey::Services(search)).await;
+    let survey = Survey::Services(search.clone());
+    let told = everywhere(visit.node, survey, here(visit.node, &search)).await;
     let mut all = Rows::new();
     for (id, listed) in told.by.into_iter().flat_map(|(_, told)| told.rows) {
         if let Some(entry) = all.entry(id) {

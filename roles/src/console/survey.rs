@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::connections::{self, Wanted};
 use super::service;
 use super::services::{self, Search};
-use crate::admin::{Digest, Load, Node, busiest_here, followed_here};
+use crate::admin::{Digest, Load, Node, Unanswered, busiest_here, followed_here};
 
 /// What is asked.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -56,8 +56,12 @@ pub(crate) struct Told<T> {
     pub(crate) silent: Vec<Name>,
 }
 
-/// Asks all nodes at once, this one among them.
-pub(crate) async fn everywhere<T: DeserializeOwned>(node: &dyn Node, survey: Survey) -> Told<T> {
+/// Sends `survey` to all other nodes at once. `here` computes this node's own answer to it.
+pub(crate) async fn everywhere<T: DeserializeOwned>(
+    node: &dyn Node,
+    survey: Survey,
+    here: impl Future<Output = Result<T, Unanswered>>,
+) -> Told<T> {
     let cluster = node.cluster();
     let nodes = cluster.iter().flat_map(|cluster| &cluster.nodes);
     let me = cluster.as_ref().map(|cluster| cluster.node);
@@ -73,16 +77,20 @@ pub(crate) async fn everywhere<T: DeserializeOwned>(node: &dyn Node, survey: Sur
         by: Vec::with_capacity(asked.len() + 1),
         silent: Vec::new(),
     };
-    told.take(my_name, answer(node, &survey).await);
+    told.take(my_name, here.await.ok());
     for (name, answer) in asked {
-        told.take(name, answer.await);
+        let json = answer.await;
+        told.take(
+            name,
+            json.and_then(|json| serde_json::from_slice(&json).ok()),
+        );
     }
     told
 }
 
-impl<T: DeserializeOwned> Told<T> {
-    fn take(&mut self, name: Name, answer: Option<Vec<u8>>) {
-        match answer.and_then(|json| serde_json::from_slice(&json).ok()) {
+impl<T> Told<T> {
+    fn take(&mut self, name: Name, answer: Option<T>) {
+        match answer {
             Some(answer) => self.by.push((name, answer)),
             None => self.silent.push(name),
         }
