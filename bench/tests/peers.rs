@@ -1,4 +1,4 @@
-//! Servers of others, where they are installed, in a fan-out small enough to take seconds: every subscriber has the complete text of every
+//! Servers of others in a fan-out small enough to take seconds: every subscriber has the complete text of every
 //! change, or the load generator ends with an error.
 
 use std::os::unix::fs::symlink;
@@ -12,9 +12,7 @@ const SMALL: [&str; 2] = ["redis", "nats"];
 
 #[test]
 fn a_peer_is_measured_like_the_server() {
-    if !are_installed(&SMALL) {
-        return;
-    }
+    require(&SMALL);
 
     let result = result(&mut fanout(&SMALL.join(",")));
 
@@ -86,21 +84,16 @@ fn result(command: &mut Command) -> Json {
     serde_json::from_slice(&std::fs::read(&json).expect("a result file")).expect("JSON")
 }
 
-/// A laptop without the servers skips loudly; continuous integration fails.
-fn are_installed(peers: &[&str]) -> bool {
+/// Fails the test unless these servers are installed.
+fn require(peers: &[&str]) {
     let is_absent = |peer: &&&str| {
         let script = format!("{}/peers/{peer}.sh", env!("CARGO_MANIFEST_DIR"));
         let output = Command::new(script).arg("check").output();
         !output.is_ok_and(|output| output.status.success())
     };
     let absent: Vec<_> = peers.iter().filter(is_absent).collect();
-    if absent.is_empty() {
-        return true;
-    }
     assert!(
-        std::env::var("CI").as_deref() != Ok("true"),
-        "{absent:?} must be installed where CI=true: bench/peers/setup"
+        absent.is_empty(),
+        "{absent:?} is not installed: run bench/peers/setup"
     );
-    eprintln!("\n==== SKIPPED: a fan-out of {peers:?}, because {absent:?} is not installed ====\n");
-    false
 }

@@ -3,39 +3,13 @@
 use std::time::Duration;
 
 use rollcall_tests::frame::{Frame, Kind, Layout};
-use rollcall_tests::{RawClient, Registration, Rollcall};
+use rollcall_tests::neighbour::Neighbour;
+use rollcall_tests::{Registration, Rollcall};
 
 /// A begun frame has 10 s; the rest is patience.
 const BEGUN_FRAME: Duration = Duration::from_secs(20);
 const SERVER_EXCEPTION: u16 = 2;
 const DESERIALIZE_EXCEPTION: u16 = 0x12;
-
-/// A client on the same core as all others of a one-core node, at work before and after.
-struct Neighbour {
-    client: RawClient,
-    service: Registration,
-}
-
-impl Neighbour {
-    fn of(node: &Rollcall) -> Self {
-        let mut client = node.client();
-        client.register_well(&Registration::new("neighbour", "s").subscribe("zone"));
-        client.list();
-        Self {
-            client,
-            service: Registration::new("neighbour", "p").version(0),
-        }
-    }
-
-    fn notices_nothing(&mut self) {
-        self.service.version += 1;
-        let value = format!("value {}", self.service.version);
-        self.client
-            .register_well(&self.service.publish(Some(&[value.as_str().into()])));
-        assert_eq!(self.client.list().strings(), [value.as_str()]);
-        self.client.heartbeat();
-    }
-}
 
 /// Sends bytes after which the session must close without a word.
 fn closes(cores: usize, bytes: &[u8]) {
@@ -147,22 +121,6 @@ on_one_and_two_cores! {
         let last = frame.len() - 1;
         frame[last] ^= 1;
         closes(cores, &frame);
-    }
-
-    fn half_a_frame_for_ever_is_closed(cores: usize) {
-        let frame = Frame::request(1, "a.Class", vec![b'N'; 40]).encode();
-        let node = Rollcall::start(cores);
-        let mut neighbour = Neighbour::of(&node);
-        // A part of the header, the whole header, and a part of the content.
-        let mut clients: Vec<_> = [1, 10, 22, frame.len() - 1].into_iter().map(|length| {
-            let mut client = node.client();
-            client.send_bytes(&frame[..length]);
-            client
-        }).collect();
-
-        clients.iter_mut().for_each(|client| assert!(client.until_closed(BEGUN_FRAME).is_empty()));
-
-        neighbour.notices_nothing();
     }
 
     fn announced_bytes_are_no_memory(cores: usize) {

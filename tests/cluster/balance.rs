@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use rollcall_tests::raw::RawClient;
 use rollcall_tests::{Cluster, PATIENCE, Random, Registration, Rollcall, http};
 
-use crate::truth::settled;
+use rollcall_tests::truth::settled;
 
 const CLIENTS: usize = 100;
 const SERVICE: &str = "moving";

@@ -2,16 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use rollcall_tests::{
-    Certificates, Client, Cluster, ONE_OF_EACH, Options, RawClient, Registration, Rollcall, Text,
-    eventually, http,
+    Certificates, Cluster, Options, RawClient, Registration, Rollcall, Text, eventually, http,
 };
 
 const SERVICE: &str = "everywhere";
-/// Published clients ask every 30 s whose lists they may show.
-const SEGMENTS_ASKED_EVERY: Duration = Duration::from_secs(35);
 
 /// A node that is all there is of its data center.
 fn center(name: &str, cores: usize) -> Rollcall {
@@ -156,29 +152,6 @@ fn a_center_that_lets_in_whom_it_knows_is_followed_with_tls() {
 
     subscriber.sees("west", &["there"]);
     assert!(west.metric("rollcall_tls_connections_total{outcome=\"opened\"}") > 0);
-}
-
-#[test]
-fn published_clients_show_all_centers_together_and_go_on_to_do_so() {
-    let [east, west] = ["east", "west"].map(|name| center(name, 1));
-    name(&east, "west", &[west.addresses.bolt]);
-    let (_here, _there) = (publish(&east, "in east"), publish(&west, "in west"));
-    let clients = ONE_OF_EACH.map(|kind| Client::of(kind, &east));
-    let clients: Option<Vec<_>> = clients.into_iter().collect();
-    let mut clients = or_skip!(clients);
-
-    for client in &mut clients {
-        client.subscribe("all", SERVICE, "global");
-        client.lists_until_strings("all", &["in east", "in west"]);
-    }
-
-    // By then all of them know which centers they may show.
-    let meanwhile = clients[0].lists_during("all", SEGMENTS_ASKED_EVERY);
-    assert!(meanwhile.iter().all(|seen| seen.strings().len() == 2));
-    let _more = publish(&west, "more in west");
-    for client in &mut clients {
-        client.lists_until_strings("all", &["in east", "in west", "more in west"]);
-    }
 }
 
 #[test]

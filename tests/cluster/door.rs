@@ -10,8 +10,6 @@ use rollcall_tests::{Options, RawClient, Registration, Rollcall, eventually};
 use serde_json::Value as Json;
 
 const TOKEN: &str = "a-token-nobody-guesses";
-/// More than a port has places.
-const HELD: usize = 300;
 
 /// A GET with headers of its own.
 fn get_with(server: SocketAddr, path: &str, headers: &str) -> Reply {
@@ -118,17 +116,4 @@ on_one_and_two_cores! {
         assert_eq!(line["applied"], false, "{line}");
         assert!(line["why"].is_string(), "{line}");
     }
-}
-
-#[test]
-fn both_loopbacks_answer_by_default() {
-    let node = Rollcall::with(Options::cores(2).on_localhost());
-    let at_six =
-        |address: SocketAddr| SocketAddr::from((std::net::Ipv6Addr::LOCALHOST, address.port()));
-
-    let told = get(at_six(node.addresses.session), "/api/servers/query").body;
-
-    assert_eq!(told, node.addresses.bolt.to_string(), "what Java can parse");
-    let mut client = RawClient::connect(at_six(node.addresses.bolt));
-    client.heartbeat();
 }

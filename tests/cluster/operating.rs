@@ -8,7 +8,7 @@ use rollcall_tests::program::{Addresses, binary, wait};
 use rollcall_tests::raw::RawClient;
 use rollcall_tests::{Certificates, Cluster, PATIENCE, Rollcall, eventually, http};
 
-use crate::truth::{all_see, publisher, services, settled, subscribers};
+use rollcall_tests::truth::{all_see, publisher, services, settled, subscribers};
 
 /// What `rollcall` prints when it tells a cluster something through this node; an error says why not. Where nobody leads for a moment it is told
 /// again, as an operator would.

@@ -7,8 +7,8 @@ use rollcall_client::{Change, Client, Error, Event, Scope, Settings, Tls, tokio}
 use rollcall_tests::messages::Registration;
 use rollcall_tests::{Certificates, Cluster, Options, PATIENCE, Rollcall, eventually, http};
 
-use crate::access::key;
-use crate::truth::settled;
+use rollcall_tests::access::key;
+use rollcall_tests::truth::settled;
 
 const SERVICE: &str = "com.example.Echo";
 /// More than a server is told at once.

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::{Options, RawClient, Registration, Rollcall, Text, eventually};
 
-use crate::idle::Heartbeats;
+use rollcall_tests::heartbeats::Heartbeats;
 
 /// Longer than the idle close of these nodes.
 const PAUSE: Duration = Duration::from_secs(5);

@@ -1,9 +1,7 @@
 //! What whoever has only a terminal is shown: `rollcall top`, and names that a shell completes.
 
-use std::ffi::OsString;
-use std::io::Write;
 use std::net::{SocketAddr, TcpListener};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rollcall_tests::program::binary;
@@ -89,60 +87,6 @@ fn any_node_of_a_cluster_tells_what_changes_anywhere_and_how_busy_the_others_are
         let load = http::get(node.addresses.meta, "/api/load?node=n0").json();
         assert_eq!(load["cores"][0]["requests_publish"], 20, "{load}");
     }
-}
-
-/// A path on which `rollcall` is found.
-fn path() -> OsString {
-    let folder = binary().parent().expect("it is in one").to_owned();
-    let usual = std::env::var_os("PATH").unwrap_or_default();
-    let folders = std::iter::once(folder).chain(std::env::split_paths(&usual));
-    std::env::join_paths(folders).expect("as it was")
-}
-
-/// What bash shows on a terminal of its own when somebody types this.
-fn bash(typed: &str) -> String {
-    let mut shell = Command::new("script");
-    shell.args([
-        "--quiet",
-        "--command",
-        "bash --norc --noprofile -i",
-        "/dev/null",
-    ]);
-    shell
-        .env("PATH", path())
-        .env("INPUTRC", "/dev/null")
-        .env("TERM", "dumb");
-    let shell = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
-    let mut shell = shell.expect("`script` is on every Debian");
-    let mut keys = shell.stdin.take().expect("piped");
-    let first = "source <(rollcall completions bash)\n";
-    write!(keys, "{first}{typed}\nexit\n").expect("it reads");
-    let shown = shell.wait_with_output().expect("it ends");
-    String::from_utf8_lossy(&shown.stdout).into_owned()
-}
-
-#[test]
-fn bash_completes_names_that_the_node_knows() {
-    let node = Rollcall::start(1);
-    let mut client = node.client();
-    publish(&mut client, ECHO, 1, "10.0.0.7:12200");
-    publish(&mut client, "com.example.Orders", 1, "10.0.0.8:12200");
-    let at = node.addresses.session;
-
-    // What is completed is carried out.
-    let list = bash(&format!(
-        "rollcall subscr\t --once --http {at} com.ex\tEcho:\t"
-    ));
-    assert!(list.contains("\n10.0.0.7:12200"), "{list}");
-    let shown = bash(&format!(
-        "rollcall show --http {at} com.example.Echo:1.0@\t"
-    ));
-    assert!(shown.contains("publishes"), "{shown}");
-    let does = bash(&format!("rollcall who --http {at} 127\t"));
-    assert!(
-        does.contains("com.example.Orders (DEFAULT_GROUP)"),
-        "{does}"
-    );
 }
 
 #[test]

@@ -1,96 +1,7 @@
 //! Clients and operators of a node that lets in whom it knows, and hears nothing in the clear.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
-
 use rollcall_tests::program::signal;
-use rollcall_tests::{Certificates, Client, Options, Published, Rollcall, Tunnel, eventually};
-
-/// Those that speak TLS by themselves, when they are told to.
-const OF_NACOS: [Published; 5] = [
-    Published::Nacos("2.2.4"),
-    Published::Nacos("2.5.1"),
-    Published::Nacos("3.2.1"),
-    Published::NacosPython,
-    Published::NacosGo,
-];
-const OF_SOFAREGISTRY: [Published; 2] = [Published::Java("6.5.6"), Published::Node];
-
-fn node(cores: usize, certificates: &Certificates) -> Rollcall {
-    let options = Options::cores(cores).with_nacos();
-    let options = options
-        .set("tls.bolt", "require")
-        .set("tls.nacos", "require");
-    Rollcall::with(certificates.on(options))
-}
-
-on_one_and_two_cores! {
-    fn published_clients_find_each_other_where_nothing_is_said_in_the_clear(cores: usize) {
-        let certificates = Certificates::new();
-        let node = node(cores, &certificates);
-        let tunnel = or_skip!(Tunnel::to(&node.addresses, &certificates));
-        let mut clients = Vec::new();
-        for kind in OF_NACOS {
-            clients.push(or_skip!(certificates.client(kind, &node)));
-        }
-        for kind in OF_SOFAREGISTRY {
-            let mut client = or_skip!(Client::start(kind));
-            client.connect(tunnel.endpoint, "DEFAULT_ZONE", None);
-            clients.push(client);
-        }
-        let (of_nacos, of_sofaregistry) = clients.split_at_mut(OF_NACOS.len());
-        of_nacos.iter_mut().for_each(|client| client.subscribe("sees", "shop", ""));
-        of_sofaregistry.iter_mut().for_each(|client| client.subscribe("sees", "shop", "dataCenter"));
-
-        for (number, client) in (1..).zip(&mut clients) {
-            client.publish("serves", "shop", &[format!("10.0.0.{number}:80?version=1").into()]);
-        }
-
-        let all: Vec<_> = (1..=clients.len()).map(|number| format!("10.0.0.{number}:80?version=1")).collect();
-        for client in &mut clients {
-            client.lists_until_strings("sees", &all);
-        }
-        assert_eq!(node.metric("rollcall_connections_refused_total{reason=\"without_tls\"}"), 0);
-        assert!(node.metric("rollcall_tls_connections_total{outcome=\"opened\"}") >= clients.len() as u64);
-        clients.pop().expect("some").kill();
-        clients[0].lists_until_strings("sees", &all[..all.len() - 1]);
-    }
-
-    fn who_speaks_in_the_clear_or_shows_nothing_hears_nothing(cores: usize) {
-        let certificates = Certificates::new();
-        let node = node(cores, &certificates);
-
-        let mut plain = TcpStream::connect(node.addresses.bolt).expect("it listens");
-        plain.write_all(&[1, 0, 1, 0]).expect("room");
-        assert!(!matches!(plain.read(&mut [0; 1]), Ok(1..)));
-        assert_eq!(node.metric("rollcall_connections_refused_total{reason=\"without_tls\"}"), 1);
-
-        // One that trusts the node and shows nothing of itself.
-        let mut curl = std::process::Command::new("curl");
-        curl.args(["--silent", "--show-error", "--cacert"]).arg(certificates.file("nodes-ca.pem"));
-        let asked = curl.arg(format!("https://{}/livez", node.addresses.session)).output();
-        let said = String::from_utf8_lossy(&asked.expect("curl runs").stderr).into_owned();
-        assert!(said.contains("certificate required"), "{said}");
-    }
-}
-
-/// The client for Rust knows nodes by their authority, and has nothing to show.
-#[test]
-fn where_clients_need_no_certificate_the_one_for_rust_speaks_tls_too() {
-    let certificates = Certificates::new();
-    let options = Options::cores(1).with_nacos().set("tls.nacos", "require");
-    let options = certificates.on(options).set("tls.lets_strangers_in", true);
-    let node = Rollcall::with(options);
-    let authority = certificates.file("nodes-ca.pem").display().to_string();
-    let known_by = [("NACOS_CLIENT_TLS_CA_CERT".to_owned(), authority)];
-    let mut client = or_skip!(Client::told(Published::NacosRustTls, known_by));
-    client.connect(node.nacos(), "DEFAULT_ZONE", None);
-    client.subscribe("sees", "shop", "");
-
-    client.publish("serves", "shop", &["10.0.0.1:80".into()]);
-
-    client.lists_until_strings("sees", &["10.0.0.1:80"]);
-}
+use rollcall_tests::{Certificates, Options, Rollcall, eventually};
 
 #[test]
 fn operators_are_known_by_their_certificates_until_those_are_revoked() {
@@ -136,18 +47,4 @@ fn operators_are_known_by_their_certificates_until_those_are_revoked() {
         "{:?}",
         status("operator")
     );
-}
-
-#[test]
-fn a_scanner_finds_no_fault_in_the_tls_of_any_port() {
-    let certificates = Certificates::new();
-    let node = node(1, &certificates);
-    let ports = &node.addresses;
-    let ports = [ports.bolt, ports.session, ports.meta, node.nacos()];
-
-    let said = or_skip!(certificates.scan(&ports));
-
-    let text = String::from_utf8_lossy(&said.stdout);
-    assert!(said.status.success(), "{text}");
-    assert_eq!(text.matches("Compliant.").count(), ports.len(), "{text}");
 }

@@ -3,50 +3,13 @@
 use std::net::TcpStream;
 
 use rollcall_tests::program::{freeze, signal};
-use rollcall_tests::raw::RawClient;
+use rollcall_tests::truth::{all_see, publisher, services, settled, subscribers};
 use rollcall_tests::{Cluster, Rollcall, eventually, http};
-
-/// Enough that every node owns some.
-pub(crate) fn services() -> Vec<String> {
-    (0..24).map(|number| format!("service-{number}")).collect()
-}
-
-/// Waits until every node owns about its share, and nothing moves.
-pub(crate) fn settled(nodes: &[Rollcall]) {
-    for node in nodes {
-        eventually("slots are where they shall be", || {
-            let told = http::get(node.addresses.session, "/api/cluster").json();
-            let listed = told["nodes"].as_array().map(Vec::len);
-            let rest = ["moving", "incomplete", "notLevel", "short"];
-            let is_settled = rest.iter().all(|what| told["slots"][what] == 0);
-            told["inStep"] == true && listed == Some(nodes.len()) && is_settled
-        });
-    }
-}
 
 fn start(cluster: &Cluster) -> Vec<Rollcall> {
     let nodes = cluster.start_all();
     settled(&nodes);
     nodes
-}
-
-/// A client at each node that watches all services.
-pub(crate) fn subscribers(nodes: &[Rollcall]) -> Vec<RawClient> {
-    let subscribed = nodes.iter().map(|node| {
-        let mut client = node.client();
-        client.subscribe_all(&services());
-        client
-    });
-    subscribed.collect()
-}
-
-/// Each of them reads until all services have exactly these publishers; no list on the way has fewer.
-pub(crate) fn all_see(subscribers: &mut [RawClient], strings: &[&str]) {
-    for subscriber in subscribers {
-        let seen = subscriber.lists_until(&services(), strings);
-        let shortest = seen.iter().map(|list| list.strings().len()).min();
-        assert_eq!(shortest, Some(strings.len()), "a shorter list was shown");
-    }
 }
 
 /// Any node tells of a service with two publishers and two subscribers, wherever those are.
@@ -66,12 +29,6 @@ fn tells_of_the_whole_cluster(node: &Rollcall) {
             assert_eq!(listed, Some(2), "{registered}");
         }
     }
-}
-
-pub(crate) fn publisher(node: &Rollcall, name: &str) -> RawClient {
-    let mut client = node.client();
-    client.publish_all(&services(), name, 1, name);
-    client
 }
 
 #[test]

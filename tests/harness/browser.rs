@@ -16,18 +16,18 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Starts it; nothing where there is none.
-    pub fn start() -> Option<Self> {
-        let mut command = drivers::browser()?;
+    /// Starts it.
+    pub fn start() -> Self {
+        let mut command = drivers::browser();
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process = command.spawn().expect("Node was there a moment ago");
         let commands = process.stdin.take();
         let events = BufReader::new(process.stdout.take().expect("it was piped")).lines();
-        Some(Self {
+        Self {
             process,
             commands,
             events,
-        })
+        }
     }
 
     /// Goes to an address.

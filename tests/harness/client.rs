@@ -75,17 +75,14 @@ pub struct Client {
 }
 
 impl Client {
-    /// Starts a driver; nothing where its toolchain is absent.
-    pub fn start(kind: Published) -> Option<Self> {
+    /// Starts a driver.
+    pub fn start(kind: Published) -> Self {
         Self::told(kind, [])
     }
 
     /// The same with variables of its process.
-    pub fn told(
-        kind: Published,
-        variables: impl IntoIterator<Item = (String, String)>,
-    ) -> Option<Self> {
-        let mut command = kind.command()?;
+    pub fn told(kind: Published, variables: impl IntoIterator<Item = (String, String)>) -> Self {
+        let mut command = kind.command();
         command.envs(variables);
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         if std::env::var_os("ROLLCALL_TEST_CLIENT_LOG").is_none() {
@@ -106,23 +103,23 @@ impl Client {
             publications: BTreeMap::new(),
         };
         client.expect("its start", |event| event.event == "ready");
-        Some(client)
+        client
     }
 
     /// Starts a driver and connects it to a node, from the default zone.
-    pub fn of(kind: Published, node: &Rollcall) -> Option<Self> {
+    pub fn of(kind: Published, node: &Rollcall) -> Self {
         Self::in_zone(kind, node, "DEFAULT_ZONE")
     }
 
     /// Starts a driver and connects it to a node, from a zone.
-    pub fn in_zone(kind: Published, node: &Rollcall, zone: &str) -> Option<Self> {
-        let mut client = Self::start(kind)?;
+    pub fn in_zone(kind: Published, node: &Rollcall, zone: &str) -> Self {
+        let mut client = Self::start(kind);
         let endpoint = match kind.is_of_nacos() {
             true => node.nacos(),
             false => node.addresses.session,
         };
         client.connect(endpoint, zone, None);
-        Some(client)
+        client
     }
 
     /// Tells the client where to ask for servers.

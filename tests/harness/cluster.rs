@@ -115,6 +115,12 @@ impl Cluster {
         at_once((0..3).map(|index| move || self.start(index)))
     }
 
+    /// All three at once, each with its Nacos ports.
+    pub fn start_all_with_nacos(&self) -> Vec<Rollcall> {
+        let start = |index| Rollcall::on(self.options(index).with_nacos(), &self.data_dir(index));
+        at_once((0..3).map(|index| move || start(index)))
+    }
+
     /// So many nodes of each role, which have no other: meta, data and session.
     pub fn start_apart(&self, data: usize, sessions: usize) -> Vec<Rollcall> {
         let metas = (0..3).map(|index| self.options(index).set("node.roles", "meta"));

@@ -5,10 +5,9 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;
 
-use rustix::process::geteuid;
 use tempfile::TempDir;
 
-use crate::drivers::{present, run};
+use crate::drivers::{require, require_root, run};
 use crate::network::enter;
 use crate::program::binary;
 use crate::{PATIENCE, eventually};
@@ -24,16 +23,11 @@ const CLIENTS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCAL
 pub struct Image(TempDir);
 
 impl Image {
-    /// A new one; nothing where containers cannot be run.
-    pub fn built() -> Option<Self> {
+    /// Builds the image.
+    pub fn built() -> Self {
         // `runc` takes control groups of any version.
-        if !present("image for containers", &["podman", "runc"]) {
-            return None;
-        }
-        if !geteuid().is_root() {
-            eprintln!("\n==== SKIPPED: containers, which need root here ====\n");
-            return None;
-        }
+        require("the container image", &["podman", "runc"]);
+        require_root("the container image");
         let image = Self(tempfile::tempdir().expect("a temporary folder"));
         // What the stage before makes of a build of its own.
         let made = image.0.path().join("made");
@@ -44,7 +38,7 @@ impl Image {
             "build --build-context build={} --file {file} --tag rollcall {PROJECT}",
             made.display()
         ));
-        Some(image)
+        image
     }
 
     /// A container that serves clients. The thread is in its network until that ends.

@@ -1,7 +1,7 @@
 //! Builds the programs that drive the published clients, once, from their locks.
 //!
-//! Test processes share what was built: a file lock keeps them apart, and a stamp says from which sources it came. A laptop without the
-//! toolchain skips loudly; continuous integration fails.
+//! Test processes share what was built: a file lock keeps them apart, and a stamp says from which sources it came. A missing
+//! toolchain fails the test that needs it.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -93,8 +93,8 @@ impl Published {
         ) || EVERY_NACOS_CLIENT.contains(&self)
     }
 
-    /// The command that runs its driver; nothing where the toolchain is absent.
-    pub fn command(self) -> Option<Command> {
+    /// The command that runs its driver, which is built first if necessary.
+    pub fn command(self) -> Command {
         match self {
             Self::Java(version) => java(&format!("client-{version}"), "rollcall.Driver"),
             Self::Rpc => java("rpc-5.13.2", "rollcall.RpcDriver"),
@@ -105,17 +105,17 @@ impl Published {
             }
             Self::Nacos(version) => java(&format!("nacos-{version}"), "rollcall.NacosBatchDriver"),
             Self::NacosOnePort => {
-                let mut command = Self::Nacos("3.2.1").command()?;
+                let mut command = Self::Nacos("3.2.1").command();
                 command.env("JAVA_TOOL_OPTIONS", "-Dnacos.server.grpc.port.offset=0");
-                Some(command)
+                command
             }
             Self::NacosNode => node("nacos.js"),
             Self::NacosPython => python("grpc_driver.py"),
             Self::NacosPythonHttp => {
-                let mut command = python("http_driver.py")?;
+                let mut command = python("http_driver.py");
                 // A version of its own, before the other.
                 command.env("PYTHONPATH", PYTHON_HTTP);
-                Some(command)
+                command
             }
             Self::NacosGo => program(&NACOS_GO),
             Self::NacosRust => program(&NACOS_RUST),
@@ -125,33 +125,28 @@ impl Published {
     }
 }
 
-fn java(module: &str, program: &str) -> Option<Command> {
-    static BUILT: OnceLock<bool> = OnceLock::new();
-    let built = BUILT.get_or_init(|| {
-        let there = present("Java clients", &["java", "javac", "mvn"]);
-        if there {
-            let driver = JAVA_MODULES.map(|module| format!("{module}/target/classes"));
-            let mut sources = vec!["pom.xml".to_owned(), "src".to_owned()];
-            sources.extend(JAVA_MODULES.map(str::to_owned));
-            build(&clients().join("java"), &driver, &sources, build_java);
-        }
-        there
+fn java(module: &str, program: &str) -> Command {
+    static BUILT: OnceLock<()> = OnceLock::new();
+    BUILT.get_or_init(|| {
+        require("the Java clients", &["java", "javac", "mvn"]);
+        let driver = JAVA_MODULES.map(|module| format!("{module}/target/classes"));
+        let mut sources = vec!["pom.xml".to_owned(), "src".to_owned()];
+        sources.extend(JAVA_MODULES.map(str::to_owned));
+        build(&clients().join("java"), &driver, &sources, build_java);
     });
     let target = clients().join(format!("java/{module}/target"));
-    built.then(|| {
-        let mut command = Command::new("java");
-        // Many drivers share few cores: little heap, one collector thread, the quick compiler.
-        command.args([
-            "-XX:+UseSerialGC",
-            "-XX:TieredStopAtLevel=1",
-            "-Xmx256m",
-            "-cp",
-        ]);
-        command
-            .arg(format!("{0}/classes:{0}/lib/*", target.display()))
-            .arg(program);
-        command
-    })
+    let mut command = Command::new("java");
+    // Many drivers share few cores: little heap, one collector thread, the quick compiler.
+    command.args([
+        "-XX:+UseSerialGC",
+        "-XX:TieredStopAtLevel=1",
+        "-Xmx256m",
+        "-cp",
+    ]);
+    command
+        .arg(format!("{0}/classes:{0}/lib/*", target.display()))
+        .arg(program);
+    command
 }
 
 fn build_java(folder: &Path) {
@@ -178,38 +173,29 @@ fn build_java(folder: &Path) {
     }
 }
 
-fn node(program: &str) -> Option<Command> {
-    static BUILT: OnceLock<bool> = OnceLock::new();
+fn node(program: &str) -> Command {
+    static BUILT: OnceLock<()> = OnceLock::new();
     let folder = clients().join("node");
-    let built = BUILT.get_or_init(|| {
-        let there = present("Node clients", &["node", "npm"]);
-        if there {
-            let sources = ["package.json", "package-lock.json"].map(str::to_owned);
-            build(
-                &folder,
-                &["sofa-registry-node", "nacos", "playwright-core"]
-                    .map(|package| format!("node_modules/{package}")),
-                &sources,
-                |folder| {
-                    run(Command::new("npm")
-                        .args(["ci", "--no-progress", "--loglevel=error"])
-                        .current_dir(folder));
-                },
-            );
-        }
-        there
+    BUILT.get_or_init(|| {
+        require("the Node clients", &["node", "npm"]);
+        let sources = ["package.json", "package-lock.json"].map(str::to_owned);
+        let outputs = ["sofa-registry-node", "nacos", "playwright-core"]
+            .map(|package| format!("node_modules/{package}"));
+        build(&folder, &outputs, &sources, |folder| {
+            run(Command::new("npm")
+                .args(["ci", "--no-progress", "--loglevel=error"])
+                .current_dir(folder));
+        });
     });
-    built.then(|| {
-        let mut command = Command::new("node");
-        command.arg(folder.join(program));
-        command
-    })
+    let mut command = Command::new("node");
+    command.arg(folder.join(program));
+    command
 }
 
-/// The command that runs the driver of a browser; nothing where that or Node is absent.
-pub(crate) fn browser() -> Option<Command> {
-    let is_there = present("browser", &["chromium"]);
-    is_there.then(|| node("browser.js")).flatten()
+/// The command that runs the driver of a browser.
+pub(crate) fn browser() -> Command {
+    require("the browser", &["chromium"]);
+    node("browser.js")
 }
 
 /// Where the older of the two Python clients is, apart from the rest.
@@ -217,31 +203,26 @@ const PYTHON_HTTP: &str = "target/nacos-2.0.11";
 /// The same for what looks for faults in TLS.
 const SCANNER: &str = "target/sslyze";
 
-/// The command that scans servers which speak TLS; nothing where the toolchain is absent.
-pub(crate) fn scanner() -> Option<Command> {
-    let mut command = python("-m")?;
+/// The command that scans servers which speak TLS.
+pub(crate) fn scanner() -> Command {
+    let mut command = python("-m");
     command.arg("sslyze").env("PYTHONPATH", SCANNER);
-    Some(command)
+    command
 }
 
 /// Runs a program in the folder of those for Python.
-fn python(program: &str) -> Option<Command> {
-    static BUILT: OnceLock<bool> = OnceLock::new();
+fn python(program: &str) -> Command {
+    static BUILT: OnceLock<()> = OnceLock::new();
     let folder = clients().join("python");
-    let built = BUILT.get_or_init(|| {
-        let there = present("Python clients", &["python3"]);
-        if there {
-            let sources = ["requirements.txt", "nacos-2.0.11.txt", "sslyze.txt"].map(str::to_owned);
-            let outputs = ["target/venv/bin/pip", PYTHON_HTTP, SCANNER].map(str::to_owned);
-            build(&folder, &outputs, &sources, build_python);
-        }
-        there
+    BUILT.get_or_init(|| {
+        require("the Python clients", &["python3"]);
+        let sources = ["requirements.txt", "nacos-2.0.11.txt", "sslyze.txt"].map(str::to_owned);
+        let outputs = ["target/venv/bin/pip", PYTHON_HTTP, SCANNER].map(str::to_owned);
+        build(&folder, &outputs, &sources, build_python);
     });
-    built.then(|| {
-        let mut command = Command::new(folder.join("target/venv/bin/python"));
-        command.arg(program).current_dir(folder);
-        command
-    })
+    let mut command = Command::new(folder.join("target/venv/bin/python"));
+    command.arg(program).current_dir(folder);
+    command
 }
 
 fn build_python(folder: &Path) {
@@ -267,11 +248,11 @@ struct Program {
     sources: [&'static str; 3],
     build: &'static [&'static str],
     output: &'static str,
-    built: OnceLock<bool>,
+    built: OnceLock<()>,
 }
 
 static NACOS_GO: Program = Program {
-    what: "Go client",
+    what: "the Go client",
     tools: &["go"],
     folder: "go",
     sources: ["go.mod", "go.sum", "main.go"],
@@ -281,7 +262,7 @@ static NACOS_GO: Program = Program {
 };
 
 static NACOS_RUST: Program = Program {
-    what: "Rust client",
+    what: "the Rust client",
     tools: &["cargo"],
     folder: "rust",
     sources: ["Cargo.toml", "Cargo.lock", "src"],
@@ -291,7 +272,7 @@ static NACOS_RUST: Program = Program {
 };
 
 static NACOS_RUST_TLS: Program = Program {
-    what: "Rust client with TLS",
+    what: "the Rust client with TLS",
     tools: &["cargo", "pkg-config"],
     build: &[
         "build",
@@ -307,47 +288,39 @@ static NACOS_RUST_TLS: Program = Program {
     ..NACOS_RUST
 };
 
-fn program(program: &'static Program) -> Option<Command> {
+fn program(program: &'static Program) -> Command {
     let folder = clients().join(program.folder);
-    let built = program.built.get_or_init(|| {
-        let there = present(program.what, program.tools);
-        if there {
-            let (sources, outputs) = (
-                program.sources.map(str::to_owned),
-                [program.output.to_owned()],
-            );
-            build(&folder, &outputs, &sources, |folder| {
-                run(Command::new(program.tools[0])
-                    .args(program.build)
-                    .current_dir(folder));
-            });
-        }
-        there
+    program.built.get_or_init(|| {
+        require(program.what, program.tools);
+        let sources = program.sources.map(str::to_owned);
+        build(&folder, &[program.output.to_owned()], &sources, |folder| {
+            run(Command::new(program.tools[0])
+                .args(program.build)
+                .current_dir(folder));
+        });
     });
-    built.then(|| Command::new(folder.join(program.output)))
+    Command::new(folder.join(program.output))
 }
 
 fn clients() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("clients")
 }
 
-/// Whether all tools are there; if not, says so, and fails where skipping would hide something.
-pub(crate) fn present(what: &str, tools: &[&str]) -> bool {
-    let absent = tools.iter().filter(|tool| !answers(tool));
-    is_all(what, absent.copied().collect())
+/// Fails the test unless all of these tools are installed.
+pub(crate) fn require(what: &str, tools: &[&str]) {
+    let missing: Vec<_> = tools.iter().filter(|tool| !answers(tool)).collect();
+    assert!(
+        missing.is_empty(),
+        "cannot test {what}: {missing:?} is not installed; `.ci/run compat` and `.ci/run system` install what they need"
+    );
 }
 
-/// Whether nothing is absent. Else a line says that tests are skipped, which they must not be where CI=true.
-pub(crate) fn is_all(what: &str, absent: Vec<&str>) -> bool {
-    if absent.is_empty() {
-        return true;
-    }
+/// Fails the test unless it runs as root.
+pub fn require_root(what: &str) {
     assert!(
-        std::env::var("CI").as_deref() != Ok("true"),
-        "{what}: {absent:?} must be installed where CI=true"
+        rustix::process::geteuid().is_root(),
+        "cannot test {what} without root: run `.ci/run system` as root"
     );
-    eprintln!("\n==== SKIPPED: tests with the {what}, because {absent:?} is not installed ====\n");
-    false
 }
 
 fn answers(tool: &str) -> bool {

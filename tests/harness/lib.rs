@@ -3,17 +3,22 @@
 //! The codecs here are written a second time on purpose: a test that used the server's own would agree with its mistakes.
 #![forbid(unsafe_code)]
 
+pub mod access;
 pub mod browser;
 pub mod client;
 pub mod cluster;
 pub mod container;
 mod copied_root;
 pub mod drivers;
+pub mod events;
 pub mod frame;
+pub mod heartbeats;
 pub mod hessian;
 pub mod http;
+pub mod journal;
 pub mod ledger;
 pub mod messages;
+pub mod neighbour;
 pub mod network;
 pub mod package;
 pub mod program;
@@ -22,6 +27,7 @@ pub mod relay;
 pub mod systemd;
 pub mod text;
 pub mod tls;
+pub mod truth;
 pub mod workload;
 
 use std::time::{Duration, Instant};
@@ -41,6 +47,29 @@ pub use tls::{Certificates, Tunnel};
 /// How long a test waits for what must come. A published client may take 10 s to come back after a restart, a node its share of the slots in half a
 /// minute, and tests share few cores.
 pub const PATIENCE: Duration = Duration::from_secs(150);
+
+/// Makes two tests of each scenario, on a node with one core and with two: messages take different paths.
+#[macro_export]
+macro_rules! on_one_and_two_cores {
+    ($($(#[$doc:meta])* fn $name:ident($cores:ident: usize) $body:block)+) => {$(
+        mod $name {
+            use super::*;
+
+            $(#[$doc])*
+            fn scenario($cores: usize) $body
+
+            #[test]
+            fn on_one_core() {
+                scenario(1);
+            }
+
+            #[test]
+            fn on_two_cores() {
+                scenario(2);
+            }
+        }
+    )+};
+}
 
 /// Asks until the answer is yes. For what nobody announces, such as a page that shows a count; everything else is waited for.
 pub fn eventually(what: &str, is_so: impl Fn() -> bool) {

@@ -16,10 +16,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use rustix::process::geteuid;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tun_rs::{DeviceBuilder, SyncDevice};
 
+use crate::drivers::require_root;
 use crate::ledger::Random;
 
 /// Longest packet: as on loopback, fewer packets are less work.
@@ -77,12 +77,13 @@ impl Network {
     /// Where the thread is that made it.
     pub const HERE: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 254);
 
-    /// So many hosts. Only root can make them, where the kernel has such interfaces: nothing elsewhere, and a line says so.
-    pub fn of(hosts: u8) -> Option<Self> {
-        if !geteuid().is_root() || !Path::new(INTERFACES).exists() {
-            eprintln!("skipped: networks need root and {INTERFACES}");
-            return None;
-        }
+    /// So many hosts. Needs root and a kernel with TUN interfaces.
+    pub fn of(hosts: u8) -> Self {
+        require_root("network namespaces");
+        assert!(
+            Path::new(INTERFACES).exists(),
+            "cannot test network faults: {INTERFACES} does not exist"
+        );
         static NUMBER: AtomicU16 = AtomicU16::new(0);
         let network = NUMBER.fetch_add(1, Ordering::Relaxed);
         let host = |number: u8| Host {
@@ -105,7 +106,7 @@ impl Network {
             own,
         };
         network.connect();
-        Some(network)
+        network
     }
 
     /// Has a thread for what each host sends, and one for what is under way. The calling thread stays on the host of the test.

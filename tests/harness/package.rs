@@ -4,27 +4,28 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::drivers::{is_all, present, run};
+use crate::drivers::{require, run};
 
 const PROJECT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
-/// Where ours lies; nothing where there is no `dpkg`.
-pub fn debian() -> Option<PathBuf> {
-    if !present("package for Debian", &["dpkg"]) {
-        return None;
-    }
+/// Builds our package and returns its path.
+pub fn debian() -> PathBuf {
+    require("the Debian package", &["dpkg"]);
     let made = Path::new(PROJECT).join("target/debian");
     // One of another version would lie beside it.
     let _ = fs::remove_dir_all(&made);
     run(Command::new(Path::new(PROJECT).join("tuning/package/build")).env("PROFILE", "dev"));
-    packages(&made).pop()
+    packages(&made).pop().expect("the build made a package")
 }
 
 /// One of Debian's and what it needs, as `.ci/run` has fetched them.
-pub fn fetched(name: &str) -> Option<Vec<PathBuf>> {
+pub fn fetched(name: &str) -> Vec<PathBuf> {
     let packages = packages(&Path::new(PROJECT).join("target/tools").join(name));
-    let absent = packages.is_empty().then_some(name);
-    is_all("packages for Debian", absent.into_iter().collect()).then_some(packages)
+    assert!(
+        !packages.is_empty(),
+        "the Debian package {name} is not in target/tools: `.ci/run system` downloads it"
+    );
+    packages
 }
 
 fn packages(folder: &Path) -> Vec<PathBuf> {

@@ -7,9 +7,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use rustix::process::geteuid;
-
 use crate::copied_root::CopiedRoot;
+use crate::drivers::require_root;
 use crate::network::enter;
 use crate::program::binary;
 
@@ -33,31 +32,24 @@ pub struct SystemdHost {
 }
 
 impl SystemdHost {
-    /// One that is up, with the unit `rollcall` installed and not started. Nothing where this host cannot have one, and a line says why.
-    pub fn boot() -> Option<Self> {
-        let host = Self::booted(|| Self::try_to_boot(None))?;
+    /// One that is up, with the unit `rollcall` installed and not started.
+    pub fn boot() -> Self {
+        let host = Self::booted(|| Self::try_to_boot(None));
         host.install();
-        Some(host)
+        host
     }
 
     /// The same without the unit, where programs can be installed.
-    pub fn boot_copy() -> Option<Self> {
-        let host = Self::booted(|| Self::try_to_boot(Some(CopiedRoot::new()?)))?;
+    pub fn boot_copy() -> Self {
+        let host = Self::booted(|| Self::try_to_boot(Some(CopiedRoot::new()?)));
         // Hosts that are made of images start nothing that is installed.
         let _ = host.run("rm", &["-f", "/usr/sbin/policy-rc.d"]);
-        Some(host)
+        host
     }
 
-    fn booted(boot: impl FnOnce() -> Result<Self, String>) -> Option<Self> {
-        let why = match geteuid().is_root() {
-            true => match boot() {
-                Ok(host) => return Some(host),
-                Err(why) => why,
-            },
-            false => "that needs root".to_owned(),
-        };
-        eprintln!("\n==== SKIPPED: the unit under systemd: {why} ====\n");
-        None
+    fn booted(boot: impl FnOnce() -> Result<Self, String>) -> Self {
+        require_root("the systemd unit");
+        boot().unwrap_or_else(|why| panic!("cannot boot a systemd container: {why}"))
     }
 
     fn try_to_boot(root: Option<CopiedRoot>) -> Result<Self, String> {

@@ -170,6 +170,29 @@ fn of_wtf_8(bytes: &[u8]) -> Text {
     Text(units)
 }
 
+/// What is hard to keep: lone surrogates, pairs across the border between two chunks, and more.
+pub fn hard_strings() -> Vec<Text> {
+    let pair = [0xd83d, 0xde00];
+    let over_border = |before: usize| {
+        Text::of_units([vec![0x61; before], pair.to_vec(), vec![0x62; 10]].concat())
+    };
+    vec![
+        Text::of_units([0xd800]),
+        Text::of_units([0x61, 0xdc00, 0x62, 0xd800]),
+        Text::of_units([0xdc00, 0xd800]),
+        over_border(32_766),
+        over_border(32_767),
+        over_border(32_768),
+        over_border(65_535),
+        Text::of_units(vec![0xd800; 32_769]),
+        Text::default(),
+        "é 漢 😀 \u{0} \n \" \\".into(),
+        "twice".into(),
+        "twice".into(),
+        Text::from("漢".repeat(100_000)),
+    ]
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

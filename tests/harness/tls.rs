@@ -8,7 +8,7 @@ use std::process::{Child, Command, Output, Stdio};
 
 use tempfile::TempDir;
 
-use crate::drivers::{present, scanner};
+use crate::drivers::{require, scanner};
 use crate::program::{Addresses, binary};
 use crate::{Client, Options, Published, Rollcall};
 
@@ -83,20 +83,19 @@ impl Certificates {
         rollcall.output().expect("the program runs")
     }
 
-    /// What a scanner says of the TLS that these ports speak with whoever has a certificate, measured by what Mozilla advises for servers; nothing
-    /// where there is no scanner.
-    pub fn scan(&self, ports: &[SocketAddr]) -> Option<Output> {
-        let mut scan = scanner()?;
+    /// What a scanner says of the TLS that these ports speak with whoever has a certificate, measured by what Mozilla advises for servers.
+    pub fn scan(&self, ports: &[SocketAddr]) -> Output {
+        let mut scan = scanner();
         scan.args(["--mozilla_config", "intermediate", "--certinfo_ca_file"]);
         scan.arg(self.file("nodes-ca.pem"));
         scan.arg("--cert").arg(self.file("client.pem"));
         scan.arg("--key").arg(self.file("client.key"));
         scan.args(ports.iter().map(SocketAddr::to_string));
-        Some(scan.output().expect("the program runs"))
+        scan.output().expect("the program runs")
     }
 
     /// Starts a client of Nacos that speaks TLS by itself, and connects it.
-    pub fn client(&self, kind: Published, node: &Rollcall) -> Option<Client> {
+    pub fn client(&self, kind: Published, node: &Rollcall) -> Client {
         let settings = [
             ("enable", "true".to_owned()),
             ("mutualAuth", "true".to_owned()),
@@ -119,9 +118,9 @@ impl Certificates {
         let others = others
             .map(|(key, value)| (format!("nacos_remote_client_rpc_tls_{key}"), value.clone()));
         let java = ("JAVA_TOOL_OPTIONS".to_owned(), of_java.join(" "));
-        let mut client = Client::told(kind, others.chain([java]))?;
+        let mut client = Client::told(kind, others.chain([java]));
         client.connect(node.nacos(), "DEFAULT_ZONE", None);
-        Some(client)
+        client
     }
 }
 
@@ -141,10 +140,8 @@ pub struct Tunnel {
 
 impl Tunnel {
     /// One to a node. The ports are those of the node.
-    pub fn to(node: &Addresses, certificates: &Certificates) -> Option<Self> {
-        if !present("tunnel", &["stunnel"]) {
-            return None;
-        }
+    pub fn to(node: &Addresses, certificates: &Certificates) -> Self {
+        require("the TLS tunnel", &["stunnel"]);
         let services = [("discovery", node.session), ("clients", node.bolt)];
         let services = services.map(|(name, node)| {
             let here = SocketAddr::from((TUNNEL, node.port()));
@@ -175,7 +172,7 @@ impl Tunnel {
         // It goes on to say what it does.
         std::thread::spawn(move || said.for_each(drop));
         let endpoint = SocketAddr::from((TUNNEL, node.session.port()));
-        Some(Self { process, endpoint })
+        Self { process, endpoint }
     }
 }
 

@@ -42,14 +42,14 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// Spreads a crowd over these nodes and lets it begin; nothing where a toolchain is absent.
-    pub fn start(nodes: &[Rollcall], crowd: Crowd<'_>, random: &mut Random) -> Option<Self> {
+    /// Spreads a crowd over these nodes and lets it begin.
+    pub fn start(nodes: &[Rollcall], crowd: Crowd<'_>, random: &mut Random) -> Self {
         let ledger = Ledger::new(crowd.services, crowd.processes);
         let mut at = nodes.iter().cycle();
         let mut node = || at.next().expect("a node");
         let mut publishers = Vec::new();
         for publisher in 0..crowd.processes {
-            let mut client = Client::of(crowd.publishers, node())?;
+            let mut client = Client::of(crowd.publishers, node());
             for (number, service) in ledger.services().iter().enumerate() {
                 client.publish(service, service.as_str(), &[ledger.next(number, publisher)]);
             }
@@ -60,7 +60,7 @@ impl Workload {
         }
         let mut watchers = Vec::new();
         for &kind in crowd.watchers {
-            let mut client = Client::of(kind, node())?;
+            let mut client = Client::of(kind, node());
             for service in ledger.services() {
                 client.subscribe(&service, service.as_str(), "global");
             }
@@ -86,13 +86,13 @@ impl Workload {
         let publishing =
             publishing.map(|(number, client)| publish(client, &ledger, number, random));
         let (paces, publishers) = publishing.unzip();
-        Some(Self {
+        Self {
             ledger,
             paces,
             publishers,
             witnesses,
             violations,
-        })
+        }
     }
 
     /// Lets the time pass, unless somebody is shown something wrong.

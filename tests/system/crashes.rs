@@ -27,7 +27,7 @@ fn no_list_is_shorter_or_older_over_twenty_crashes() {
         processes: PUBLISHERS,
         watchers: &[CLIENT, CLIENT],
     };
-    let workload = or_skip!(Workload::start(&nodes, crowd, &mut random));
+    let workload = Workload::start(&nodes, crowd, &mut random);
     let [node] = &mut nodes;
 
     let began = Instant::now();

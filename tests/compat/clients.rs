@@ -6,7 +6,7 @@ use rollcall_tests::{Client, EVERY_CLIENT, ONE_OF_EACH, Published, Rollcall, Tex
 
 const SCOPES: [&str; 3] = ["zone", "dataCenter", "global"];
 
-fn connected(node: &Rollcall, kinds: &[Published]) -> Option<Vec<Client>> {
+fn connected(node: &Rollcall, kinds: &[Published]) -> Vec<Client> {
     kinds.iter().map(|kind| Client::of(*kind, node)).collect()
 }
 
@@ -34,7 +34,7 @@ fn all_see(clients: &mut [Client], strings: &[Text]) {
 on_one_and_two_cores! {
     fn every_published_client_sees_every_other_register_change_and_leave(cores: usize) {
         let node = Rollcall::start(cores);
-        let mut clients = or_skip!(connected(&node, &EVERY_CLIENT));
+        let mut clients = connected(&node, &EVERY_CLIENT);
 
         for client in &mut clients {
             SCOPES.iter().for_each(|scope| client.subscribe(scope, "shared", scope));
@@ -56,11 +56,11 @@ on_one_and_two_cores! {
 
     fn a_subscriber_that_comes_late_is_told_at_once(cores: usize) {
         let node = Rollcall::start(cores);
-        let mut publisher = or_skip!(Client::of(Published::Java("6.5.6"), &node));
+        let mut publisher = Client::of(Published::Java("6.5.6"), &node);
         publisher.publish("service", "service", &["one".into(), "two".into()]);
         publisher.acknowledged("service", "service");
 
-        for mut client in or_skip!(connected(&node, &EVERY_CLIENT)) {
+        for mut client in connected(&node, &EVERY_CLIENT) {
             SCOPES.iter().for_each(|scope| client.subscribe(scope, "service", scope));
             for scope in SCOPES {
                 let lists = client.lists_until_strings(scope, &["one", "two"]);
@@ -74,8 +74,8 @@ on_one_and_two_cores! {
     fn scope_zone_shows_the_subscribers_own_zone_and_wider_scopes_show_all(cores: usize) {
         let node = Rollcall::start(cores);
         for kind in ONE_OF_EACH {
-            let mut here = or_skip!(Client::in_zone(kind, &node, "ZONE_HERE"));
-            let mut there = or_skip!(Client::in_zone(kind, &node, "ZONE_THERE"));
+            let mut here = Client::in_zone(kind, &node, "ZONE_HERE");
+            let mut there = Client::in_zone(kind, &node, "ZONE_THERE");
             let service = format!("zones of {kind:?}");
 
             here.publish("service", service.as_str(), &["here".into()]);
@@ -96,8 +96,8 @@ on_one_and_two_cores! {
     fn a_killed_publisher_leaves_every_list(cores: usize) {
         let node = Rollcall::start(cores);
         for kind in ONE_OF_EACH {
-            let mut observers = or_skip!(connected(&node, &[Published::Java("5.4.2"), Published::Node]));
-            let mut victim = or_skip!(Client::of(kind, &node));
+            let mut observers = connected(&node, &[Published::Java("5.4.2"), Published::Node]);
+            let mut victim = Client::of(kind, &node);
             let service = format!("killed {kind:?}");
             observers[1].publish("stays", service.as_str(), &["stays".into()]);
             observers.iter_mut().for_each(|client| client.subscribe("list", service.as_str(), "global"));
@@ -116,14 +116,14 @@ on_one_and_two_cores! {
         let node = Rollcall::start(cores);
         for kind in EVERY_CLIENT {
             let setting = format!("setting of {kind:?}");
-            let mut client = or_skip!(Client::of(kind, &node));
+            let mut client = Client::of(kind, &node);
 
             client.configure("early", setting.as_str());
             assert_eq!(client.config("early"), None, "nothing was put yet");
             node.put_config(&setting, 1, "first");
             if kind == Published::Node {
                 // It keeps the first answer for ever, so a later process asks for the value.
-                let mut client = or_skip!(Client::of(kind, &node));
+                let mut client = Client::of(kind, &node);
                 client.configure("late", setting.as_str());
                 assert_eq!(client.config("late"), Some("first".into()));
                 continue;
@@ -140,8 +140,8 @@ on_one_and_two_cores! {
         let node = Rollcall::start(cores);
         for kind in ONE_OF_EACH {
             let service = format!("republished by {kind:?}");
-            let mut publisher = or_skip!(Client::of(kind, &node));
-            let mut observer = or_skip!(Client::of(Published::Java("6.5.6"), &node));
+            let mut publisher = Client::of(kind, &node);
+            let mut observer = Client::of(Published::Java("6.5.6"), &node);
             observer.subscribe("list", service.as_str(), "zone");
             publisher.publish("service", service.as_str(), &["0".into()]);
 
@@ -158,8 +158,8 @@ on_one_and_two_cores! {
 
     fn two_hundred_subscribers_of_one_client_are_all_told(cores: usize) {
         let node = Rollcall::start(cores);
-        let mut publisher = or_skip!(Client::of(Published::Java("6.5.6"), &node));
-        let mut client = or_skip!(Client::of(Published::Java("5.4.2"), &node));
+        let mut publisher = Client::of(Published::Java("6.5.6"), &node);
+        let mut client = Client::of(Published::Java("5.4.2"), &node);
         let names: Vec<_> = (0..200).map(|number| format!("subscriber {number}")).collect();
         for (number, name) in names.iter().enumerate() {
             client.subscribe(name, "popular", SCOPES[number % 3]);
@@ -173,9 +173,9 @@ on_one_and_two_cores! {
 
     fn a_tenant_sees_only_its_own(cores: usize) {
         let node = Rollcall::start(cores);
-        let mut tenant = or_skip!(Client::start(Published::Java("6.5.6")));
+        let mut tenant = Client::start(Published::Java("6.5.6"));
         tenant.connect(node.addresses.session, "DEFAULT_ZONE", Some("TENANT"));
-        let mut other = or_skip!(Client::of(Published::Java("6.5.6"), &node));
+        let mut other = Client::of(Published::Java("6.5.6"), &node);
         tenant.publish("service", "tenants", &["of the tenant".into()]);
         tenant.acknowledged("service", "tenants");
 
@@ -192,7 +192,7 @@ on_one_and_two_cores! {
         let node = Rollcall::start(cores);
         for kind in ONE_OF_EACH {
             let service = format!("a#@#b#@#{kind:?}");
-            let mut client = or_skip!(Client::of(kind, &node));
+            let mut client = Client::of(kind, &node);
             client.subscribe("list", service.as_str(), "zone");
 
             client.publish("service", service.as_str(), &["delivered".into()]);

@@ -8,7 +8,7 @@ const SHOP: &str = "com.example.Shop%23%40%23DEFAULT_INSTANCE_ID%23%40%23DEFAULT
 
 #[test]
 fn a_browser_shows_who_comes_and_goes_and_changes_something_only_with_the_secret() {
-    let mut browser = or_skip!(Browser::start());
+    let mut browser = Browser::start();
     let node = Rollcall::with(Options::cores(2).set("admin.token", TOKEN));
     let at = |path: &str| format!("http://{}/console{path}", node.addresses.meta);
     let is_off = || {
@@ -29,7 +29,7 @@ fn a_browser_shows_who_comes_and_goes_and_changes_something_only_with_the_secret
 
     browser.open(&at(&format!("/service?id={SHOP}")));
     browser.see("main", "Nobody.");
-    let mut provider = or_skip!(Client::of(Published::Node, &node));
+    let mut provider = Client::of(Published::Node, &node);
     provider.publish("serves", "com.example.Shop", &["10.0.0.1:80".into()]);
     browser.see("#live code", "10.0.0.1:80");
     browser.see("#diary .came", "10.0.0.1:80");

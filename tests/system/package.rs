@@ -8,8 +8,8 @@ use rollcall_tests::{RawClient, Registration, eventually, package};
 #[test]
 fn a_package_serves_once_it_is_installed_and_keeps_what_it_knows_until_it_is_purged() {
     // Whoever has a host is in its network, from where nothing can be fetched.
-    let made = or_skip!(package::debian());
-    let host = or_skip!(SystemdHost::boot_copy());
+    let made = package::debian();
+    let host = SystemdHost::boot_copy();
     fs::copy(made, host.path("/tmp/rollcall.deb")).expect("a host of ours");
     let install = || host.run("dpkg", &["--install", "/tmp/rollcall.deb"]);
     let clients = "127.0.0.1:9600".parse().expect("an address");

@@ -11,8 +11,8 @@ on_one_and_two_cores! {
         let node = Rollcall::start(cores);
         for kind in [Published::Java("5.4.2"), Published::Java("6.5.6")] {
             let service = format!("quick {kind:?}");
-            let mut publisher = or_skip!(Client::of(kind, &node));
-            let mut observer = or_skip!(Client::of(kind, &node));
+            let mut publisher = Client::of(kind, &node);
+            let mut observer = Client::of(kind, &node);
             observer.subscribe("list", service.as_str(), "zone");
             observer.list("list");
             publisher.publish("service", service.as_str(), &["start".into()]);

@@ -12,7 +12,7 @@ on_one_and_two_cores! {
     fn what_can_never_be_taken_is_asked_once_by_every_published_client(cores: usize) {
         let node = Rollcall::start(cores);
         let of = |kind: &_| Client::of(*kind, &node);
-        let mut clients: Vec<Client> = or_skip!(EVERY_CLIENT.iter().map(of).collect());
+        let mut clients: Vec<Client> = EVERY_CLIENT.iter().map(of).collect();
         let long = Text::from("x".repeat(5_000));
 
         for client in &mut clients {
@@ -37,7 +37,7 @@ on_one_and_two_cores! {
     fn what_an_earlier_publisher_keeps_out_is_taken_when_that_is_gone(cores: usize) {
         let node = Rollcall::with(Options::cores(cores).set("session.list_bytes_max", 1 << 20));
         let of = |kind: &_| Client::of(*kind, &node);
-        let clients: Vec<Client> = or_skip!(ONE_OF_EACH.iter().map(of).collect());
+        let clients: Vec<Client> = ONE_OF_EACH.iter().map(of).collect();
         for mut client in clients {
             let mut first = node.client();
             let large = [Text::from("x".repeat(600_000))];

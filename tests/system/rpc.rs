@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use rollcall_tests::program::{free_port, freeze, signal};
 use rollcall_tests::{Client, Cluster, Network, Published, Rollcall};
 
-use crate::truth::settled;
+use rollcall_tests::truth::settled;
 
 /// The service, and the name of whoever provides or calls it.
 const ECHO: &str = "echo";
@@ -18,7 +18,7 @@ const NO_ADDRESS: &str = "SofaRouteException";
 
 /// A process that provides the service, and where.
 fn provider(node: &Rollcall) -> (Client, String) {
-    let mut client = Client::of(Published::Rpc, node).expect("it was built before");
+    let mut client = Client::of(Published::Rpc, node);
     let address = free_port(Network::HERE).to_string();
     client.publish(ECHO, ECHO, &[address.as_str().into()]);
     (client, address)
@@ -35,14 +35,14 @@ fn is_served(consumer: &mut Client) {
 #[test]
 fn calls_never_want_for_an_address_while_nodes_are_killed_frozen_and_unplugged() {
     // Built before there is a network, from which nothing can be fetched.
-    or_skip!(Published::Rpc.command());
-    let network = or_skip!(Network::of(3));
+    Published::Rpc.command();
+    let network = Network::of(3);
     let cluster = Cluster::on(&network);
     let mut nodes = cluster.start_all();
     settled(&nodes);
     let (first, first_at) = provider(&nodes[0]);
     let (_second, second_at) = provider(&nodes[1]);
-    let mut consumer = Client::of(Published::Rpc, &nodes[2]).expect("it was built before");
+    let mut consumer = Client::of(Published::Rpc, &nodes[2]);
     consumer.subscribe(ECHO, ECHO, "global");
     consumer.lists_until_strings(ECHO, &[first_at.as_str(), &second_at]);
 

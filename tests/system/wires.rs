@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use rollcall_tests::raw::RawClient;
 use rollcall_tests::{Cluster, Network, Rollcall, Weather, eventually, http};
 
-use crate::truth::{all_see, publisher, services, settled, subscribers};
+use rollcall_tests::truth::{all_see, publisher, services, settled, subscribers};
 
 /// Three nodes; whoever publishes and subscribes does so at those that stay in touch.
 struct Site {
@@ -15,16 +15,16 @@ struct Site {
 }
 
 impl Site {
-    fn new() -> Option<Self> {
-        let network = Network::of(3)?;
+    fn new() -> Self {
+        let network = Network::of(3);
         let cluster = Cluster::on(&network);
         let nodes = cluster.start_all();
         settled(&nodes);
-        Some(Self {
+        Self {
             nodes,
             network,
             _cluster: cluster,
-        })
+        }
     }
 }
 
@@ -61,7 +61,7 @@ fn nobody_notices(site: &Site, lost: usize, happens: impl Fn(&Network), ends: im
 
 #[test]
 fn whoever_is_unplugged_is_missed_by_nobody_else() {
-    let Some(site) = Site::new() else { return };
+    let site = Site::new();
     for lost in 0..3 {
         let unplug = |network: &Network| network.unplug(lost);
         nobody_notices(&site, lost, unplug, |network| network.plug(lost));
@@ -70,7 +70,7 @@ fn whoever_is_unplugged_is_missed_by_nobody_else() {
 
 #[test]
 fn whoever_hears_and_is_not_heard_is_missed_by_nobody_else() {
-    let Some(site) = Site::new() else { return };
+    let site = Site::new();
     for lost in 0..3 {
         let others = [(lost + 1) % 3, (lost + 2) % 3];
         let deafen = |network: &Network| others.iter().for_each(|&other| network.cut(lost, other));
@@ -118,7 +118,7 @@ fn all_is_told_at_last(
 
 #[test]
 fn two_that_do_not_hear_each_other_catch_up_when_they_do() {
-    let Some(site) = Site::new() else { return };
+    let site = Site::new();
     for (from, to) in [(0, 1), (1, 2), (2, 0)] {
         let cut = |network: &Network| network.cut(from, to);
         let time = format!("while {from} is not heard");
@@ -128,7 +128,7 @@ fn two_that_do_not_hear_each_other_catch_up_when_they_do() {
 
 #[test]
 fn two_whose_wire_is_cut_speak_through_the_third() {
-    let Some(site) = Site::new() else { return };
+    let site = Site::new();
     let names = ["first", "second", "third"];
     let publishers = site.nodes.iter().zip(names);
     let mut publishers: Vec<_> = publishers
@@ -171,7 +171,7 @@ fn relays(node: &Rollcall) -> Vec<String> {
 
 #[test]
 fn packets_that_are_lost_late_or_doubled_shorten_no_list() {
-    let Some(site) = Site::new() else { return };
+    let site = Site::new();
     let bad = Weather {
         lost: 20,
         doubled: 10,

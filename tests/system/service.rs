@@ -10,7 +10,7 @@ const META: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOS
 
 #[test]
 fn the_unit_serves_when_it_is_started_comes_back_and_ends_in_order() {
-    let host = or_skip!(SystemdHost::boot());
+    let host = SystemdHost::boot();
 
     host.systemctl("start rollcall").expect("it starts");
 
@@ -56,7 +56,7 @@ fn the_unit_serves_when_it_is_started_comes_back_and_ends_in_order() {
 #[test]
 fn a_unit_is_handed_what_only_root_can_read() {
     let certificates = Certificates::new();
-    let host = or_skip!(SystemdHost::boot());
+    let host = SystemdHost::boot();
     let mut unit = "[Service]\n".to_owned();
     for (file, key) in [("node.pem", "CERTIFICATE"), ("node.key", "KEY")] {
         let text = std::fs::read_to_string(certificates.file(file)).expect("it was made");

@@ -2,10 +2,10 @@
 
 use std::fs::{self, File};
 use std::io::Write;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use rollcall_tests::drivers::require_root;
 use rollcall_tests::{List, Options, RawClient, Rollcall, eventually, http};
 use tempfile::TempDir;
 
@@ -19,27 +19,15 @@ struct Disk {
 }
 
 impl Disk {
-    /// Mounts it; nothing where the user may not.
-    fn mount() -> Option<Self> {
-        let user = fs::metadata("/proc/self")
-            .expect("a process has an owner")
-            .uid();
-        if user != 0 {
-            assert!(
-                std::env::var("CI").as_deref() != Ok("true"),
-                "full disks: must be root where CI=true"
-            );
-            eprintln!(
-                "\n==== SKIPPED: tests with a full disk, because only root may mount one ====\n"
-            );
-            return None;
-        }
+    /// Mounts it.
+    fn mount() -> Self {
+        require_root("a full disk");
         let folder = tempfile::tempdir().expect("a temporary folder");
         let size = format!("size={DISK_BYTES}");
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", &size, "tmpfs"]);
         run(mount.arg(folder.path()));
-        Some(Self { folder })
+        Self { folder }
     }
 
     fn data_dir(&self) -> PathBuf {
@@ -78,16 +66,14 @@ struct ThinDisk {
 }
 
 impl ThinDisk {
-    /// Makes and mounts it; nothing where that cannot be.
-    fn mount() -> Option<Self> {
-        if !Path::new("/dev/loop-control").exists() {
-            eprintln!(
-                "\n==== SKIPPED: tests with a disk that fails, because this kernel has no loop devices ====\n"
-            );
-            return None;
-        }
+    /// Makes and mounts it.
+    fn mount() -> Self {
+        assert!(
+            Path::new("/dev/loop-control").exists(),
+            "cannot test a failing disk: this kernel has no loop devices"
+        );
         let disk = Self {
-            behind: Disk::mount()?,
+            behind: Disk::mount(),
         };
         run(Command::new("truncate")
             .args(["-s", "256M"])
@@ -98,7 +84,7 @@ impl ThinDisk {
         run(make.arg(disk.image()));
         fs::create_dir(disk.place()).expect("a folder of ours");
         disk.mount_image();
-        Some(disk)
+        disk
     }
 
     fn mount_image(&self) {
@@ -219,7 +205,7 @@ fn shows_again(node: &Rollcall, round: i64, shown: &[List]) {
 
 on_one_and_two_cores! {
     fn a_full_disk_stops_no_push_and_heals_once_there_is_room(cores: usize) {
-        let disk = or_skip!(Disk::mount());
+        let disk = Disk::mount();
         let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
         let (mut publisher, mut observer) = (node.client(), observer(&node));
         pass(1, &mut publisher, &mut observer);
@@ -237,7 +223,7 @@ on_one_and_two_cores! {
     }
 
     fn what_came_while_the_disk_was_full_is_on_it_when_it_has_healed(cores: usize) {
-        let disk = or_skip!(Disk::mount());
+        let disk = Disk::mount();
         let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
         let (mut publisher, mut observer) = (node.client(), observer(&node));
         pass(1, &mut publisher, &mut observer);
@@ -252,7 +238,7 @@ on_one_and_two_cores! {
     }
 
     fn a_disk_that_fails_to_sync_stops_no_push_and_heals_once_it_can(cores: usize) {
-        let disk = or_skip!(ThinDisk::mount());
+        let disk = ThinDisk::mount();
         let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
         let (mut publisher, mut observer) = (node.client(), observer(&node));
         pass(1, &mut publisher, &mut observer);
@@ -279,7 +265,7 @@ on_one_and_two_cores! {
     }
 
     fn a_kill_while_the_disk_is_full_shows_nobody_what_is_outdated(cores: usize) {
-        let disk = or_skip!(Disk::mount());
+        let disk = Disk::mount();
         let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
         let (mut publisher, mut before) = (node.client(), observer(&node));
         pass(1, &mut publisher, &mut before);
@@ -308,7 +294,7 @@ on_one_and_two_cores! {
     }
 
     fn a_disk_that_the_journal_fills_by_itself_heals(cores: usize) {
-        let disk = or_skip!(Disk::mount());
+        let disk = Disk::mount();
         let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
         let (mut publisher, mut observer) = (node.client(), observer(&node));
         // The log may be far larger than the disk.
@@ -328,7 +314,7 @@ on_one_and_two_cores! {
     }
 
     fn a_start_on_a_full_disk_serves_what_is_there(cores: usize) {
-        let disk = or_skip!(Disk::mount());
+        let disk = Disk::mount();
         let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
         let (mut publisher, mut before) = (node.client(), observer(&node));
         let shown = pass(1, &mut publisher, &mut before);

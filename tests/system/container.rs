@@ -11,7 +11,7 @@ const fn at(port: u16) -> SocketAddr {
 
 #[test]
 fn a_container_serves_with_few_rights_ends_in_order_and_keeps_its_lists_on_the_volume() {
-    let image = or_skip!(Image::built());
+    let image = Image::built();
     let service = Registration::new("service", "publisher");
 
     let container = image.run();

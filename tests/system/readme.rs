@@ -81,7 +81,7 @@ fn end(mut running: Child) {
 fn the_first_five_minutes_go_as_they_are_written() {
     let example = example("echo");
     // A host of its own: the usual ports belong to whatever serves this one.
-    let _network = or_skip!(Network::of(0));
+    let _network = Network::of(0);
     let desk = Desk::new(&example);
 
     let mut demo = desk.begin("cargo run --profile quick -- demo");

@@ -7,7 +7,7 @@ use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::workload::{Crowd, Workload};
 use rollcall_tests::{Cluster, Published, Random, Rollcall};
 
-use crate::truth::settled;
+use rollcall_tests::truth::settled;
 
 const SERVICES: usize = 60;
 const PROCESSES: usize = 2;
@@ -31,7 +31,7 @@ fn whatever_happens_to_a_node_no_list_is_shorter_or_older() {
         processes: PROCESSES,
         watchers: &[Published::Java("5.4.2"), Published::Node],
     };
-    let workload = or_skip!(Workload::start(&nodes, crowd, &mut random));
+    let workload = Workload::start(&nodes, crowd, &mut random);
 
     let faults = std::env::var("ROLLCALL_SIEGE").ok();
     let faults = faults.map_or(FAULTS, |it| it.parse().expect("ROLLCALL_SIEGE is a number"));

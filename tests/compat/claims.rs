@@ -1,0 +1,39 @@
+//! One registration on several connections, with third-party clients.
+
+use rollcall_tests::program::{freeze, signal};
+use rollcall_tests::{Client, Published, Relay, Rollcall, eventually};
+
+/// Who subscribes now sees the one publisher of each of these services.
+fn all_listed(node: &Rollcall, services: &[String]) {
+    let mut observer = node.client();
+    observer.subscribe_all(services);
+    observer.lists_until(services, &["value"]);
+}
+
+on_one_and_two_cores! {
+    fn published_clients_that_are_cut_while_the_node_stands_still_are_all_listed_again(cores: usize) {
+        for kind in [Published::Java("6.5.6"), Published::Node] {
+            let node = Rollcall::start(cores);
+            let relay = Relay::to(node.addresses);
+            let mut client = Client::start(kind);
+            client.connect(relay.endpoint, "DEFAULT_ZONE", None);
+            let services: Vec<String> = (0..36).map(|number| format!("still {number}")).collect();
+            for service in &services {
+                client.publish(service, service.as_str(), &["value".into()]);
+            }
+            all_listed(&node, &services);
+
+            // Connections queue up at a node that accepts none; the one that lives came last, and may be accepted first.
+            freeze(node.pid());
+            for _ in 0..3 {
+                relay.cut_clients();
+                eventually("the client is at the relay again", || relay.ways() > 0);
+            }
+            signal(node.pid(), "CONT");
+            relay.release();
+
+            eventually("nobody but the client is connected", || node.metric("rollcall_connections") == 1);
+            all_listed(&node, &services);
+        }
+    }
+}

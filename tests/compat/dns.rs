@@ -1,0 +1,221 @@
+//! DNS queries sent by `dig`.
+
+use std::io::{Read, Write};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
+use std::process::Command;
+
+use rollcall_tests::program::{binary, free_port};
+use rollcall_tests::{Options, PATIENCE, RawClient, Registration, Rollcall, Text, eventually};
+
+const ECHO: &str = "com.example.Echo";
+
+/// A node that answers there.
+fn serving(options: Options) -> (Rollcall, SocketAddr) {
+    let at = free_port(Ipv4Addr::LOCALHOST);
+    (Rollcall::with(options.set("dns.listen", at)), at)
+}
+
+fn publish(client: &mut RawClient, registration: &Registration, string: &str) {
+    client.register_well(&registration.publish(Some(&[Text::from(string)])));
+}
+
+/// All that `dig` prints.
+fn dig(server: SocketAddr, words: &[&str]) -> String {
+    let (host, port) = (format!("@{}", server.ip()), server.port().to_string());
+    let mut dig = Command::new("dig");
+    dig.args([&host, "-p", &port, "+tries=3", "+time=10"]);
+    let output = dig.args(words).output().expect("dig is installed");
+    assert!(output.status.success(), "{words:?}: {output:?}");
+    String::from_utf8(output.stdout).expect("text")
+}
+
+/// What the records of the answer say, in order.
+fn told(server: SocketAddr, words: &[&str]) -> Vec<String> {
+    let text = dig(server, &[words, &["+short"]].concat());
+    let mut lines: Vec<_> = text.lines().map(str::to_owned).collect();
+    lines.sort();
+    lines
+}
+
+fn status(server: SocketAddr, words: &[&str]) -> String {
+    let text = dig(server, words);
+    let status = text.split("status: ").nth(1).expect("a header");
+    status.split(',').next().unwrap_or_default().to_owned()
+}
+
+on_one_and_two_cores! {
+    fn who_provides_a_service_is_told_for_as_long_as_it_lives(cores: usize) {
+        let (node, at) = serving(Options::cores(cores));
+        let mut one = node.client();
+        publish(&mut one, &Registration::new(ECHO, "one"), "10.0.0.1:12200?weight=2");
+        let mut other = node.client();
+        publish(&mut other, &Registration::new(ECHO, "other"), "bolt://[fd00::2]:12201");
+
+        let name = "com.example.Echo.rollcall";
+        assert_eq!(told(at, &[name]), ["10.0.0.1"]);
+        assert_eq!(told(at, &[name, "AAAA"]), ["fd00::2"]);
+        let places = ["0 10 12201 fd00--2--ip.rollcall.", "0 20 12200 10-0-0-1--ip.rollcall."];
+        assert_eq!(told(at, &[name, "SRV"]), places);
+        assert_eq!(told(at, &["10-0-0-1--ip.rollcall"]), ["10.0.0.1"]);
+        let texts = ["\"10.0.0.1:12200?weight=2\"", "\"bolt://[fd00::2]:12201\""];
+        assert_eq!(told(at, &["+tcp", name, "TXT"]), texts);
+
+        one.close();
+        eventually("who is gone is not told", || told(at, &[name]).is_empty());
+        assert_eq!(status(at, &[name]), "NOERROR");
+        publish(&mut other, &Registration::new(ECHO, "third"), "10.0.0.3:80");
+        eventually("who comes is told", || told(at, &[name]) == ["10.0.0.3"]);
+    }
+
+    fn a_name_means_one_service_and_nobody_elses(cores: usize) {
+        let (node, at) = serving(Options::cores(cores));
+        let mut client = node.client();
+        let grouped = |group: &str, id: &str| Registration {
+            group: group.into(),
+            ..Registration::new("com.example.Echo:1.0@DEFAULT", id)
+        };
+        publish(&mut client, &grouped("DEFAULT_GROUP", "one"), "10.0.0.1:80");
+        publish(&mut client, &grouped("blue", "other"), "10.0.0.2:80");
+
+        assert_eq!(told(at, &["com.example.Echo--3a1.0--40DEFAULT.rollcall"]), ["10.0.0.1"]);
+        assert_eq!(told(at, &["com.example.Echo:1.0@DEFAULT._blue.rollcall"]), ["10.0.0.2"]);
+
+        assert_eq!(status(at, &["nobody.rollcall"]), "NXDOMAIN");
+        assert_eq!(status(at, &["example.com"]), "REFUSED");
+        assert_eq!(status(at, &["rollcall", "NS"]), "NOERROR");
+        assert_eq!(told(at, &["rollcall", "NS"]), ["127-0-0-1--ip.rollcall."]);
+    }
+
+    fn a_service_is_found_in_letters_of_any_case_and_by_its_hash(cores: usize) {
+        let (node, at) = serving(Options::cores(cores));
+        let mut client = node.client();
+        publish(&mut client, &Registration::new(ECHO, "one"), "10.0.0.1:80");
+        let long = format!("com.example.{}", "x".repeat(200));
+        publish(&mut client, &Registration::new(&long, "long"), "10.0.0.2:80");
+
+        assert_eq!(told(at, &["com.example.echo.rollcall"]), ["10.0.0.1"]);
+        assert_eq!(told(at, &["COM.EXAMPLE.ECHO.ROLLCALL"]), ["10.0.0.1"]);
+        // A resolver that asks for it label by label must not hear that there is nothing.
+        assert_eq!(status(at, &["example.Echo.rollcall"]), "NOERROR");
+        assert_eq!(status(at, &["xample.Echo.rollcall"]), "NXDOMAIN");
+        let hash = "$(printf %s \"$0#@#DEFAULT_INSTANCE_ID#@#DEFAULT_GROUP\" | sha256sum | cut -c -32)";
+        let mut name = Command::new("sh");
+        let name = name.args(["-c", &format!("echo {hash}--hash.rollcall"), &long]).output();
+        let name = String::from_utf8(name.expect("a shell").stdout).expect("text");
+        assert_eq!(told(at, &[name.trim()]), ["10.0.0.2"]);
+    }
+
+    fn a_long_answer_is_had_by_tcp(cores: usize) {
+        let (node, at) = serving(Options::cores(cores));
+        let mut client = node.client();
+        let service = Registration::new("many", "all");
+        let strings: Vec<_> = (0..1_000).map(|it| Text::from(format!("10.0.{}.{}:80", it / 250, it % 250).as_str())).collect();
+        client.register_well(&service.publish(Some(&strings)));
+
+        let cut = dig(at, &["+ignore", "many.rollcall"]);
+        assert!(cut.contains(" tc ") && cut.contains("ANSWER: 0"), "{cut}");
+
+        // It comes again by itself.
+        assert_eq!(told(at, &["many.rollcall"]).len(), 1_000);
+    }
+}
+
+#[test]
+fn whoever_is_in_a_zone_is_told_of_it_alone_where_that_is_wanted() {
+    let options = Options::cores(1).set("dns.zones", "127.0.0.0/8=east");
+    let (node, at) = serving(options.set("dns.own_zone_only", true));
+    let mut client = node.client();
+    publish(
+        &mut client,
+        &Registration::new("shop", "far").zone("west"),
+        "10.0.0.1:80",
+    );
+    assert_eq!(told(at, &["shop.rollcall"]), ["10.0.0.1"]);
+
+    publish(
+        &mut client,
+        &Registration::new("shop", "near").zone("east"),
+        "10.0.0.2:80",
+    );
+
+    eventually("it is told", || {
+        told(at, &["shop.rollcall"]) == ["10.0.0.2"]
+    });
+}
+
+#[test]
+fn who_asks_is_told_what_the_anonymous_may_see() {
+    let (node, at) = serving(Options::cores(1));
+    let mut client = node.client();
+    for name in ["shop", "orders"] {
+        publish(&mut client, &Registration::new(name, name), "10.0.0.1:80");
+        assert_eq!(told(at, &[&format!("{name}.rollcall")]), ["10.0.0.1"]);
+    }
+
+    let mut key = Command::new(binary());
+    key.args(["access", "add-key", "anonymous", "--subscribe", "shop"]);
+    let key = key
+        .args(["--http", &node.addresses.meta.to_string()])
+        .output();
+    assert!(key.expect("the program runs").status.success());
+
+    eventually("what may not be seen is refused", || {
+        status(at, &["orders.rollcall"]) == "REFUSED"
+    });
+    assert_eq!(told(at, &["shop.rollcall"]), ["10.0.0.1"]);
+}
+
+/// Of a question for `shop.rollcall`, with all that it says of itself.
+fn question() -> Vec<u8> {
+    let head = [0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+    [&head[..], b"\x04shop\x08rollcall\0", &[0, 1, 0, 1]].concat()
+}
+
+#[test]
+fn strangers_who_say_anything_keep_nobody_from_an_answer() {
+    let (node, at) = serving(Options::cores(1));
+    let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
+    socket.connect(at).expect("an address");
+    socket.set_read_timeout(Some(PATIENCE)).expect("a time");
+    let question = question();
+    for end in 0..question.len() {
+        socket.send(&question[..end]).expect("room");
+        let mut longer = vec![0xC0; 2_000];
+        longer[..end].copy_from_slice(&question[..end]);
+        socket.send(&longer).expect("room");
+    }
+    for place in 0..question.len() {
+        for byte in [0, 0x3f, 0x80, 0xC0, 0xff] {
+            let mut other = question.clone();
+            other[place] = byte;
+            socket.send(&other).expect("room");
+        }
+    }
+    // Names that nobody will ever serve.
+    for number in 0..5_000_u32 {
+        let mut other = question.clone();
+        let digits = format!("{number:04}");
+        other[13..17].copy_from_slice(digits.as_bytes());
+        socket.send(&other).expect("room");
+    }
+    let mut stream = TcpStream::connect(at).expect("it listens");
+    stream.write_all(&[0xff; 64]).expect("room");
+    assert_eq!(
+        stream.read(&mut [0; 9]).unwrap_or(0),
+        0,
+        "no question is so long"
+    );
+
+    assert_eq!(status(at, &["shop.rollcall"]), "NXDOMAIN");
+    assert!(node.metric("rollcall_dns_questions_total{answer=\"malformed\"}") > 0);
+    let mut client = node.client();
+    publish(
+        &mut client,
+        &Registration::new("shop", "one"),
+        "10.0.0.1:80",
+    );
+    eventually("it is told", || {
+        told(at, &["shop.rollcall"]) == ["10.0.0.1"]
+    });
+    assert!(node.metric("rollcall_dns_names") <= 4_096);
+}

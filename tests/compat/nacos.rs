@@ -1,0 +1,290 @@
+//! Third-party Nacos clients, among themselves and together with SOFARegistry clients.
+
+mod operators;
+
+use std::io::{Read, Write};
+use std::net::{Ipv4Addr, TcpStream};
+use std::time::{Duration, Instant};
+
+use rollcall_tests::program::free_port;
+use rollcall_tests::{
+    Client, Cluster, EVERY_NACOS_CLIENT, Options, Published, Rollcall, Text, eventually,
+};
+
+const NEWEST: Published = Published::Nacos("3.2.1");
+const OTHERS: Published = Published::Java("6.5.6");
+
+fn node(cores: usize) -> Rollcall {
+    Rollcall::with(Options::cores(cores).with_nacos())
+}
+
+fn all_see<T: Clone + Into<Text>>(clients: &mut [Client], instances: &[T]) {
+    for client in clients {
+        client.lists_until_strings("sees", instances);
+    }
+}
+
+on_one_and_two_cores! {
+    fn every_nacos_client_sees_every_other_register_change_and_leave(cores: usize) {
+        let node = node(cores);
+        let clients = EVERY_NACOS_CLIENT.map(|kind| Client::of(kind, &node));
+        let mut clients: Vec<_> = clients.into();
+        clients.iter_mut().for_each(|client| client.subscribe("sees", "shop", ""));
+
+        for (number, client) in (1..).zip(&mut clients) {
+            client.publish("serves", "shop", &[format!("10.0.0.{number}:80?version=1").into()]);
+        }
+        let all = 1..=clients.len();
+        let first: Vec<_> = all.clone().map(|number| format!("10.0.0.{number}:80?version=1")).collect();
+        all_see(&mut clients, &first);
+
+        for (number, client) in (1..).zip(&mut clients) {
+            let instances = [format!("10.0.0.{number}:80?version=2"), format!("10.0.0.{number}:81")];
+            client.republish("serves", &instances.map(Into::into));
+        }
+        let of = |number: usize| [format!("10.0.0.{number}:80?version=2"), format!("10.0.0.{number}:81")];
+        let second: Vec<_> = all.clone().flat_map(of).collect();
+        all_see(&mut clients, &second);
+        for client in &mut clients {
+            assert_eq!(client.peek("sees")["DEFAULT"].len(), second.len());
+            // The older client for Python lists none.
+            if client.kind != Published::NacosPythonHttp {
+                assert_eq!(client.services(), ["shop"]);
+            }
+        }
+
+        for client in &mut clients[2..] {
+            client.unregister("serves");
+        }
+        all_see(&mut clients, &[1, 2].map(of).concat());
+        clients.remove(1).kill();
+        all_see(&mut clients, &of(1));
+        clients[0].unregister("serves");
+        clients[0].lists_until("sees", |seen| seen.strings().is_empty());
+    }
+
+    fn clients_of_both_worlds_find_each_other(cores: usize) {
+        let node = node(cores);
+        let mut nacos = Client::of(NEWEST, &node);
+        let mut provider = Client::of(NEWEST, &node);
+        let mut other = Client::of(OTHERS, &node);
+        nacos.subscribe("sees", "shop", "");
+        other.subscribe("sees", "shop", "dataCenter");
+
+        provider.publish("serves", "shop", &["10.0.0.1:80?version=1".into()]);
+        other.publish("serves", "shop", &["bolt://10.0.0.2:12200?app=shop".into(), "no address".into()]);
+
+        nacos.lists_until_strings("sees", &["10.0.0.1:80?version=1", "10.0.0.2:12200?app=shop"]);
+        let all = ["10.0.0.1:80?version=1", "bolt://10.0.0.2:12200?app=shop", "no address"];
+        other.lists_until_strings("sees", &all);
+
+        provider.kill();
+        nacos.lists_until_strings("sees", &["10.0.0.2:12200?app=shop"]);
+        other.lists_until_strings("sees", &all[1..]);
+    }
+
+    fn a_node_that_was_killed_or_stopped_comes_back_and_no_nacos_client_sees_a_list_without_the_living(cores: usize) {
+        let mut node = node(cores);
+        let mut providers = Vec::new();
+        for kind in EVERY_NACOS_CLIENT {
+            providers.push(Client::of(kind, &node));
+        }
+        let mut observer = Client::of(NEWEST, &node);
+        observer.subscribe("sees", "shop", "");
+        for (number, provider) in (1..).zip(&mut providers) {
+            provider.publish("serves", "shop", &[format!("10.0.0.{number}:80").into()]);
+        }
+        let all: Vec<_> = (1..=providers.len()).map(|number| format!("10.0.0.{number}:80")).collect();
+        observer.lists_until_strings("sees", &all);
+        let others = &all[1..];
+
+        for (port, is_orderly) in [(81, false), (82, true)] {
+            match is_orderly {
+                true => assert!(node.stop().success()),
+                false => node.kill(),
+            }
+            node.restart();
+
+            // A client that is on its way back takes no order. It publishes by itself what it had.
+            let published = format!("Publisher count: {}", all.len());
+            eventually("all are back", || node.counts().contains(&published));
+            let newer = format!("10.0.0.1:{port}");
+            providers[0].republish("serves", &[newer.as_str().into()]);
+            let seen = observer.lists_until_strings("sees", &[&[newer], others].concat());
+            let shrunk = seen.iter().find(|list| list.strings().len() < all.len());
+            assert_eq!(shrunk, None);
+        }
+    }
+}
+
+/// The Node and older clients have no call for it, or the same one as these.
+const PERSISTENT: [Published; 5] = [
+    Published::Nacos("2.5.1"),
+    Published::Nacos("3.2.1"),
+    Published::NacosPython,
+    Published::NacosGo,
+    Published::NacosRust,
+];
+
+#[test]
+fn what_clients_register_as_persistent_outlives_them_and_the_node_that_published_it() {
+    let cluster = Cluster::new();
+    let mut nodes = cluster.start_all_with_nacos();
+    let mut clients: Vec<_> = (PERSISTENT.iter().zip(nodes.iter().cycle()))
+        .map(|(&kind, node)| Client::of(kind, node))
+        .collect();
+    let mut observer = Client::of(NEWEST, &nodes[0]);
+    observer.subscribe("sees", "shop", "");
+    let instances: Vec<_> = (1..=clients.len())
+        .map(|number| format!("provider-{number}:80?persistent=true"))
+        .collect();
+
+    for (client, instance) in clients.iter_mut().zip(&instances) {
+        client.publish("serves", "shop", &[instance.as_str().into()]);
+    }
+
+    observer.lists_until_strings("sees", &instances);
+    let last = clients.pop().expect("five");
+    last.kill();
+    clients.drain(..3).for_each(Client::kill);
+    // Longer than anybody is awaited whose node is gone.
+    nodes.remove(1).kill();
+    let seen = observer.lists_during("sees", Duration::from_secs(20));
+    assert!(
+        seen.iter()
+            .all(|list| list.strings().len() == instances.len()),
+        "{seen:?}"
+    );
+    clients[0].unregister("serves");
+    let rest = [&instances[..3], &instances[4..]].concat();
+    observer.lists_until_strings("sees", &rest);
+}
+
+#[test]
+fn dubbo_always_finds_a_provider_also_while_the_node_restarts() {
+    always_finds_a_provider(Published::Dubbo);
+}
+
+#[test]
+fn spring_cloud_always_finds_a_provider_also_while_the_node_restarts() {
+    always_finds_a_provider(Published::Spring);
+}
+
+fn always_finds_a_provider(kind: Published) {
+    let mut node = node(1);
+    let provider = |node: &Rollcall| {
+        let mut client = Client::of(kind, node);
+        let address = free_port(Ipv4Addr::LOCALHOST).to_string();
+        client.publish("echo", "echo", &[address.as_str().into()]);
+        (client, address)
+    };
+    let (_first, first_at) = provider(&node);
+    let mut consumer = Client::of(kind, &node);
+    consumer.subscribe("echo", "echo", "");
+    consumer.called("echo", &first_at);
+
+    node.kill();
+    node.restart();
+
+    let (_second, second_at) = provider(&node);
+    consumer.called("echo", &second_at);
+    let calls = consumer.calls("echo");
+    assert!(calls.answered > 0 && calls.failures.is_empty(), "{calls:?}");
+}
+
+#[test]
+fn one_open_port_is_enough_for_clients_that_are_told_so() {
+    let node = Rollcall::with(Options::cores(2).with_nacos().set("nacos.grpc", "off"));
+    let clients = [Published::NacosOnePort, Published::NacosNode];
+    let clients = clients.map(|kind| Client::of(kind, &node));
+    let mut clients: Vec<_> = clients.into();
+    for (number, client) in (1..).zip(&mut clients) {
+        client.subscribe("sees", "shop", "");
+        client.publish("serves", "shop", &[format!("10.0.0.{number}:80").into()]);
+    }
+
+    all_see(&mut clients, &["10.0.0.1:80", "10.0.0.2:80"]);
+    clients.remove(0).kill();
+    all_see(&mut clients, &["10.0.0.2:80"]);
+}
+
+#[test]
+fn a_frozen_nacos_client_leaves_the_lists() {
+    let node = node(1);
+    let mut observer = Client::of(NEWEST, &node);
+    let mut frozen = Client::of(NEWEST, &node);
+    observer.subscribe("sees", "shop", "");
+    frozen.publish("serves", "shop", &["10.0.0.1:80".into()]);
+    observer.lists_until_strings("sees", &["10.0.0.1:80"]);
+
+    let frozen_at = Instant::now();
+    frozen.freeze();
+
+    observer.lists_until("sees", |seen| seen.strings().is_empty());
+    let took = frozen_at.elapsed();
+    assert!(took < Duration::from_secs(30), "{took:?}");
+    frozen.thaw();
+    observer.lists_until_strings("sees", &["10.0.0.1:80"]);
+}
+
+#[test]
+fn nacos_clients_of_a_cluster_share_their_lists_whichever_node_they_ask() {
+    let cluster = Cluster::new();
+    let nodes = cluster.start_all_with_nacos();
+    let mut clients: Vec<_> = (EVERY_NACOS_CLIENT.iter().zip(nodes.iter().cycle()))
+        .map(|(&kind, node)| Client::of(kind, node))
+        .collect();
+
+    clients
+        .iter_mut()
+        .for_each(|client| client.subscribe("sees", "shop", ""));
+    let instances: Vec<_> = (1..=clients.len())
+        .map(|number| format!("10.0.0.{number}:80"))
+        .collect();
+    for (client, instance) in clients.iter_mut().zip(&instances) {
+        client.publish("serves", "shop", &[instance.as_str().into()]);
+    }
+
+    all_see(&mut clients, &instances);
+    clients.remove(0).kill();
+    all_see(&mut clients, &instances[1..]);
+    let names = ["a", "b", "c", "d", "e"];
+    for (name, place) in names.iter().zip((0..3).cycle()) {
+        clients[place].publish(name, *name, &["10.0.0.3:80".into()]);
+    }
+    // The older client for Python lists none.
+    clients.retain(|client| client.kind != Published::NacosPythonHttp);
+    for client in &mut clients {
+        assert_eq!(client.services(), ["a", "b", "c", "d", "e", "shop"]);
+    }
+}
+
+#[test]
+fn whoever_speaks_no_http2_is_closed_and_others_notice_nothing() {
+    let node = node(1);
+    let mut address = node.nacos();
+    address.set_port(address.port() + 1_000);
+    let mut client = Client::of(NEWEST, &node);
+    client.subscribe("sees", "shop", "");
+
+    for garbage in [
+        &b"GET / HTTP/1.1\r\n\r\n"[..],
+        &[0xff; 100],
+        b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\xff\xff\xff\xff\xff\xff\xff\xff\xff",
+    ] {
+        let mut stranger = TcpStream::connect(address).expect("it listens");
+        stranger.write_all(garbage).expect("it reads");
+        let timeout = Some(Duration::from_secs(10));
+        stranger.set_read_timeout(timeout).expect("a socket");
+        // A reset is an end, too.
+        let ended = stranger.read_to_end(&mut Vec::new());
+        assert!(
+            !ended.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock),
+            "{garbage:?}"
+        );
+    }
+
+    client.publish("serves", "shop", &["10.0.0.1:80".into()]);
+    client.lists_until_strings("sees", &["10.0.0.1:80"]);
+    assert!(node.metric("rollcall_received_bytes_total") > 0);
+}

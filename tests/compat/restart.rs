@@ -1,0 +1,79 @@
+//! Third-party clients across a restart of the node.
+
+use rollcall_tests::{Client, EVERY_CLIENT, Rollcall, Text};
+
+fn value_of(place: usize) -> Text {
+    Text::from(format!("client {place}"))
+}
+
+/// Every client publishes and subscribes; `end` ends the server; after it is back, all see all, and nobody ever saw fewer.
+fn survives(cores: usize, end: impl Fn(&mut Rollcall)) {
+    let mut node = Rollcall::start(cores);
+    let mut clients: Vec<_> = EVERY_CLIENT
+        .iter()
+        .map(|kind| Client::of(*kind, &node))
+        .collect();
+    let values: Vec<_> = (0..clients.len()).map(value_of).collect();
+    for (place, client) in clients.iter_mut().enumerate() {
+        client.subscribe("list", "service", "global");
+        client.publish("service", "service", &[value_of(place)]);
+    }
+    clients
+        .iter_mut()
+        .for_each(|client| drop(client.lists_until_strings("list", &values)));
+
+    end(&mut node);
+    node.restart();
+    // A change that each client makes after it is back reaches each of them.
+    let changed: Vec<_> = values
+        .iter()
+        .map(|value| Text::from(format!("{value} changed")))
+        .collect();
+    for (client, value) in clients.iter_mut().zip(&changed) {
+        client.republish("service", std::slice::from_ref(value));
+    }
+
+    for client in &mut clients {
+        let lists = client.lists_until_strings("list", &changed);
+        for list in &lists {
+            assert_eq!(
+                list.strings().len(),
+                values.len(),
+                "{:?} was shown a wrong list: {lists:#?}",
+                client.kind
+            );
+        }
+    }
+    let counts = node.counts();
+    assert_eq!(
+        counts, "Subscriber count: 5, Publisher count: 5, Watcher count: 0",
+        "lost or doubled"
+    );
+}
+
+on_one_and_two_cores! {
+    fn clients_survive_a_restart_in_order(cores: usize) {
+        survives(cores, |node| assert_eq!(node.stop().code(), Some(0)));
+    }
+
+    fn clients_survive_a_crash(cores: usize) {
+        survives(cores, Rollcall::kill);
+    }
+
+    fn a_configuration_value_is_told_again_after_the_clients_come_back(cores: usize) {
+        use rollcall_tests::{Published, Relay};
+        let node = Rollcall::start(cores);
+        let relay = Relay::to(node.addresses);
+        let mut client = Client::start(Published::Java("6.5.6"));
+        client.connect(relay.endpoint, "DEFAULT_ZONE", None);
+        client.configure("setting", "setting");
+        assert_eq!(client.config("setting"), None);
+        node.put_config("setting", 1, "before");
+        client.config_until("setting", Some("before"));
+
+        relay.cut_clients();
+        node.put_config("setting", 2, "meanwhile");
+
+        client.config_until("setting", Some("meanwhile"));
+    }
+}

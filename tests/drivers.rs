@@ -1,0 +1,26 @@
+//! The setup step of the `compat` and `system` tiers: builds the drivers named as arguments, or all of them.
+
+use std::time::Instant;
+
+use rollcall_tests::Published;
+
+/// One client of each build.
+const BUILDS: [(&str, Published); 6] = [
+    ("java", Published::Rpc),
+    ("node", Published::Node),
+    ("python", Published::NacosPython),
+    ("go", Published::NacosGo),
+    ("rust", Published::NacosRust),
+    ("rust", Published::NacosRustTls),
+];
+
+fn main() {
+    let wanted: Vec<_> = std::env::args().skip(1).collect();
+    for (name, client) in BUILDS {
+        if wanted.is_empty() || wanted.iter().any(|it| it == name) {
+            let started = Instant::now();
+            client.command();
+            println!("{name} driver ready after {:.0?}", started.elapsed());
+        }
+    }
+}

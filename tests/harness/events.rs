@@ -1,0 +1,74 @@
+//! A client of the `/v1` API's server-sent events.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+
+use serde_json::Value as Json;
+
+use crate::PATIENCE;
+
+/// The sorted values of a list of providers.
+pub fn values(providers: &Json) -> Vec<&str> {
+    let providers = providers.as_array().expect("a list");
+    let values = providers.iter().map(|it| it["value"].as_str());
+    let mut values: Vec<_> = values.map(|it| it.expect("a text")).collect();
+    values.sort_unstable();
+    values
+}
+
+/// An event stream of one service.
+#[derive(Debug)]
+pub struct Stream {
+    socket: BufReader<TcpStream>,
+    /// Who is there by what it was told.
+    pub values: Vec<String>,
+    /// The last that came.
+    pub version: String,
+}
+
+impl Stream {
+    /// Subscribes without a known version.
+    pub fn of(node: SocketAddr, path: &str) -> Self {
+        Self::from(node, path, "", Vec::new())
+    }
+
+    /// One that comes back, and knows who was there in this version.
+    pub fn from(node: SocketAddr, path: &str, version: &str, values: Vec<String>) -> Self {
+        let mut socket = TcpStream::connect(node).expect("it listens");
+        socket.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        let head = format!(
+            "GET {path} HTTP/1.1\r\nHost: {node}\r\nAccept: text/event-stream\r\nLast-Event-ID: {version}\r\n\r\n"
+        );
+        socket.write_all(head.as_bytes()).expect("room");
+        Self {
+            socket: BufReader::new(socket),
+            values,
+            version: version.to_owned(),
+        }
+    }
+
+    /// Who is there after the next event; whoever is served sees each.
+    #[expect(
+        clippy::should_implement_trait,
+        reason = "the result borrows from the stream"
+    )]
+    pub fn next(&mut self) -> Vec<&str> {
+        let mut lines = self.socket.by_ref().lines().map(|line| line.expect("more"));
+        let json = lines.find_map(|line| line.strip_prefix("data: ").map(str::to_owned));
+        let told: Json = serde_json::from_str(&json.expect("an event")).expect("JSON");
+        let named = |what: &str| told[what].as_array().map(|_| values(&told[what]));
+        match named("providers") {
+            Some(all) => self.values = all.into_iter().map(str::to_owned).collect(),
+            None => {
+                assert_eq!(told["after"], *self.version);
+                let gone = named("gone").expect("a list");
+                self.values.retain(|value| !gone.contains(&value.as_str()));
+                let came = named("came").expect("a list");
+                self.values.extend(came.into_iter().map(str::to_owned));
+            }
+        }
+        self.values.sort_unstable();
+        self.version = told["version"].as_str().expect("a text").to_owned();
+        self.values.iter().map(String::as_str).collect()
+    }
+}

@@ -1,0 +1,83 @@
+//! Writes the journal that a killed node would leave.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use rollcall_core::data::journal::File;
+use rollcall_core::data::journal::manifest::{Current, Manifest};
+use rollcall_core::data::journal::record::Entry;
+use rollcall_core::data::journal::segment::{Header, SegmentWriter};
+use rollcall_core::names::{
+    DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DEFAULT_ZONE, DataInfoId, RegisterId,
+};
+use rollcall_core::publisher::{Holder, Order, Publisher};
+use rollcall_core::slots;
+use rollcall_core::version::DatumVersion;
+
+/// The version that the clock gives when it is so much later.
+pub fn by_clock(later_ms: u64) -> DatumVersion {
+    // 2019-01-01 in Beijing.
+    const EPOCH_MS: u64 = 1_546_272_000_000;
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .expect("this century");
+    let now_ms = u64::try_from(now.as_millis()).expect("this century");
+    DatumVersion::new((now_ms + later_ms - EPOCH_MS) << 15)
+}
+
+/// What a killed node of one core leaves: one publisher of the service `old`, and the versions it had reserved.
+pub fn write_journal(
+    data_dir: &Path,
+    boot_id: [u8; 16],
+    version: DatumVersion,
+    ceiling: DatumVersion,
+) {
+    let journal = data_dir.join("journal");
+    let shard = journal.join("0/0");
+    fs::create_dir_all(&shard).expect("a folder of ours");
+    let manifest = Manifest {
+        key: 1,
+        segments: vec![0],
+        is_last_to_begin: false,
+        next_segment: 1,
+    };
+    let header = Header {
+        cluster: 0,
+        shard: 0,
+        segment: 0,
+        salt: manifest.salt(0),
+        boot_id,
+    };
+    let publisher = Publisher {
+        register_id: RegisterId::new("a of old"),
+        holder: Holder::NOBODY,
+        order: Order {
+            version: 1,
+            stamp: 0,
+            timestamp: 1_790_000_000_000,
+        },
+        zone: DEFAULT_ZONE.into(),
+        app: "raw".into(),
+        address: SocketAddr::from(([127, 0, 0, 1], 1)).into(),
+        registered_ms: 1_790_000_000_000,
+        boxes: ["before"].into_iter().collect(),
+    };
+    let service = DataInfoId::new("old", DEFAULT_INSTANCE_ID, DEFAULT_GROUP);
+    let mut bytes = Vec::new();
+    let mut writer = SegmentWriter::new(&header, &mut bytes);
+    writer.append(&Entry::Ceiling { version: ceiling }, &mut bytes);
+    writer.append(&Entry::put(&service, &publisher, version), &mut bytes);
+    writer.close(&mut bytes);
+    let current = Current { era: 0, cores: 1 };
+    let rule = format!("{:016x}\n", slots::rule());
+    for (path, bytes) in [
+        (shard.join(File::Segment(0).to_string()), bytes),
+        (shard.join(File::Manifest.to_string()), manifest.encode()),
+        (journal.join("current"), current.encode()),
+        (journal.join("ring"), rule.into_bytes()),
+    ] {
+        fs::write(path, bytes).expect("a folder of ours");
+    }
+}

@@ -1,0 +1,33 @@
+//! A well-behaved client that shows that another client's bad input does not affect it.
+
+use crate::{RawClient, Registration, Rollcall};
+
+/// A client on the same core as all others of a one-core node, at work before and after.
+#[derive(Debug)]
+pub struct Neighbour {
+    client: RawClient,
+    service: Registration,
+}
+
+impl Neighbour {
+    /// Connects and subscribes.
+    pub fn of(node: &Rollcall) -> Self {
+        let mut client = node.client();
+        client.register_well(&Registration::new("neighbour", "s").subscribe("zone"));
+        client.list();
+        Self {
+            client,
+            service: Registration::new("neighbour", "p").version(0),
+        }
+    }
+
+    /// Asserts that it can still publish and receive pushes.
+    pub fn notices_nothing(&mut self) {
+        self.service.version += 1;
+        let value = format!("value {}", self.service.version);
+        self.client
+            .register_well(&self.service.publish(Some(&[value.as_str().into()])));
+        assert_eq!(self.client.list().strings(), [value.as_str()]);
+        self.client.heartbeat();
+    }
+}

@@ -1,0 +1,18 @@
+//! The `system` tier: network namespaces, disks, systemd, the container image, the package and crash loops. Run it as root with `.ci/run system`.
+#![forbid(unsafe_code)]
+
+#[macro_use]
+extern crate rollcall_tests;
+
+mod container;
+mod crashes;
+mod disk;
+mod dns;
+mod door;
+mod package;
+mod readme;
+mod rpc;
+mod service;
+mod siege;
+mod start;
+mod wires;
