@@ -1,0 +1,319 @@
+//! Checks the Markdown pages of the repository: links, anchors, images and paths resolve, every page under `docs/` can
+//! be reached from the README, and the README stays short.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+const README: &str = "README.md";
+const README_LINES_MAX: usize = 130;
+/// Folders that build tools and running nodes create. They are not part of the repository.
+const GENERATED: [&str; 6] = [
+    "target",
+    "node_modules",
+    "corpus",
+    "artifacts",
+    "rollcall.data",
+    ".git",
+];
+/// Text in backticks that starts with one of these folders is a path from the repository root.
+const TOP_FOLDERS: [&str; 9] = [
+    ".cargo", ".ci", "bench", "core", "docs", "io", "roles", "tests", "tuning",
+];
+
+/// A link target or a code span, with the number of its line.
+#[derive(Debug)]
+struct Mention {
+    line: usize,
+    text: String,
+}
+
+/// The parts of a page that refer to something or can be referred to. Fenced code blocks are skipped.
+#[derive(Debug, Default)]
+struct Page {
+    links: Vec<Mention>,
+    code_spans: Vec<Mention>,
+    anchors: BTreeSet<String>,
+}
+
+impl Page {
+    fn parse(markdown: &str) -> Self {
+        let mut page = Self::default();
+        let mut is_fenced = false;
+        // A code span may continue on the next line of its paragraph.
+        let mut starts_in_code = false;
+        for (line, text) in (1..).zip(markdown.lines()) {
+            let is_fence = text.trim_start().starts_with("```");
+            is_fenced ^= is_fence;
+            if is_fence || is_fenced || text.trim().is_empty() {
+                starts_in_code = false;
+                continue;
+            }
+            if let Some(heading) = heading(text) {
+                page.add_anchor(heading);
+            }
+            let mention = |text: &str| Mention {
+                line,
+                text: text.to_owned(),
+            };
+            let mut prose = String::new();
+            for (index, part) in text.split('`').enumerate() {
+                if (index % 2 == 1) == starts_in_code {
+                    prose.push_str(part);
+                } else {
+                    page.code_spans.push(mention(part));
+                }
+            }
+            starts_in_code ^= text.matches('`').count() % 2 == 1;
+            page.links
+                .extend(link_targets(&prose).into_iter().map(mention));
+        }
+        page
+    }
+
+    /// Follows GitHub's rule: lower case, hyphens for spaces, no punctuation, and a number for a repeated heading.
+    fn add_anchor(&mut self, heading: &str) {
+        let slug: String = heading
+            .to_lowercase()
+            .replace(' ', "-")
+            .chars()
+            .filter(|c| c.is_alphanumeric() || "-_".contains(*c))
+            .collect();
+        let mut anchor = slug.clone();
+        let mut repeats = 0;
+        while !self.anchors.insert(anchor) {
+            repeats += 1;
+            anchor = format!("{slug}-{repeats}");
+        }
+    }
+}
+
+fn heading(line: &str) -> Option<&str> {
+    let title = line.strip_prefix('#')?.trim_start_matches('#');
+    title.strip_prefix(' ').map(str::trim)
+}
+
+/// The relative targets of inline links, images, HTML attributes and reference definitions.
+fn link_targets(prose: &str) -> Vec<&str> {
+    let mut targets = Vec::new();
+    for (opening, closing) in [("](", ')'), ("src=\"", '"'), ("href=\"", '"')] {
+        let rests = prose.split(opening).skip(1);
+        targets.extend(rests.filter_map(|rest| rest.split([closing, ' ']).next()));
+    }
+    if let Some((label, rest)) = prose.split_once("]: ")
+        && label.starts_with('[')
+        && !label.contains(']')
+    {
+        targets.extend(rest.split_whitespace().next());
+    }
+    targets.retain(|target| !target.contains("://") && !target.starts_with("mailto:"));
+    targets
+}
+
+/// The path from the repository root that `target` names on the page `from`, or `None` if it leaves the repository.
+fn resolve(from: &str, target: &str) -> Option<String> {
+    if target.is_empty() {
+        return Some(from.to_owned());
+    }
+    if target.starts_with('/') {
+        return None;
+    }
+    let mut parts: Vec<&str> = from.split('/').collect();
+    parts.pop();
+    for part in target.split('/') {
+        match part {
+            "" | "." => {}
+            ".." => {
+                parts.pop()?;
+            }
+            name => parts.push(name),
+        }
+    }
+    Some(parts.join("/"))
+}
+
+/// The repository path at the start of a code span, as in `.ci/run quick`. A name with a placeholder is cut back to
+/// its folder.
+fn repository_path(code: &str) -> Option<&str> {
+    let word = code.split_whitespace().next()?;
+    let (top, _) = word.split_once('/')?;
+    let is_generated = word.split('/').any(|part| GENERATED.contains(&part));
+    if !TOP_FOLDERS.contains(&top) || is_generated {
+        return None;
+    }
+    match word.split_once(['*', '{', '<', '…']) {
+        Some((fixed, _)) => fixed.rsplit_once('/').map(|(folder, _)| folder),
+        None => Some(word),
+    }
+}
+
+/// All pages by their path from the repository root.
+#[derive(Debug, Default)]
+struct Manual {
+    pages: BTreeMap<String, Page>,
+}
+
+impl Manual {
+    fn read() -> Self {
+        let mut manual = Self::default();
+        manual.read_folder("");
+        assert!(manual.pages.contains_key(README), "{README} was not found");
+        manual
+    }
+
+    fn read_folder(&mut self, folder: &str) {
+        for entry in fs::read_dir(root().join(folder)).expect("a readable folder") {
+            let entry = entry.expect("a readable entry");
+            let name = entry.file_name().to_string_lossy().into_owned();
+            let path = format!("{folder}{name}");
+            if GENERATED.contains(&name.as_str()) {
+                continue;
+            }
+            if entry.file_type().expect("a file type").is_dir() {
+                self.read_folder(&format!("{path}/"));
+            } else if name.ends_with(".md") {
+                let page = Page::parse(&read(&path));
+                self.pages.insert(path, page);
+            }
+        }
+    }
+
+    fn broken_links(&self) -> Vec<String> {
+        let mut faults = Vec::new();
+        for (from, page) in &self.pages {
+            for Mention { line, text } in &page.links {
+                if let Some(fault) = self.link_fault(from, text) {
+                    faults.push(format!("{from}:{line}: {text}: {fault}"));
+                }
+            }
+        }
+        faults
+    }
+
+    fn link_fault(&self, from: &str, link: &str) -> Option<&'static str> {
+        let (target, anchor) = link.split_once('#').unwrap_or((link, ""));
+        let Some(path) = resolve(from, target) else {
+            return Some("not a relative path inside the repository");
+        };
+        match self.pages.get(&path) {
+            Some(page) if anchor.is_empty() || page.anchors.contains(anchor) => None,
+            Some(_) => Some("no such heading"),
+            None if root().join(path).exists() => None,
+            None => Some("no such file"),
+        }
+    }
+
+    fn missing_paths(&self) -> Vec<String> {
+        let mut faults = Vec::new();
+        for (from, page) in &self.pages {
+            for Mention { line, text } in &page.code_spans {
+                if let Some(path) = repository_path(text)
+                    && !root().join(path).exists()
+                {
+                    faults.push(format!("{from}:{line}: {path} does not exist"));
+                }
+            }
+        }
+        faults
+    }
+
+    fn unreachable_pages(&self) -> Vec<String> {
+        let mut reached = BTreeSet::new();
+        let mut pending = vec![README.to_owned()];
+        while let Some(from) = pending.pop() {
+            if let Some(page) = self.pages.get(&from)
+                && reached.insert(from.clone())
+            {
+                let targets = page.links.iter().filter_map(|it| it.text.split('#').next());
+                pending.extend(targets.filter_map(|target| resolve(&from, target)));
+            }
+        }
+        let paths = self.pages.keys();
+        paths
+            .filter(|path| path.starts_with("docs/") && !reached.contains(*path))
+            .map(|path| format!("{path}: no link leads here from {README}"))
+            .collect()
+    }
+}
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
+fn read(path: &str) -> String {
+    fs::read_to_string(root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
+}
+
+fn assert_no_faults(faults: &[String]) {
+    assert!(faults.is_empty(), "\n{}\n", faults.join("\n"));
+}
+
+#[test]
+fn every_relative_link_anchor_and_image_resolves() {
+    assert_no_faults(&Manual::read().broken_links());
+}
+
+#[test]
+fn every_repository_path_in_backticks_exists() {
+    assert_no_faults(&Manual::read().missing_paths());
+}
+
+#[test]
+fn every_page_under_docs_is_reachable_from_the_readme() {
+    assert_no_faults(&Manual::read().unreachable_pages());
+}
+
+#[test]
+fn the_readme_is_short() {
+    let lines = read(README).lines().count();
+
+    assert!(
+        lines <= README_LINES_MAX,
+        "{README} has {lines} lines, the limit is {README_LINES_MAX}: move details to docs/"
+    );
+}
+
+#[test]
+fn the_checks_find_planted_faults_and_nothing_else() {
+    let readme = "\
+[good](docs/a.md#the-v1-api-1) [`code`](LICENSE) [external](https://example.com/x) `[code](no.md)`
+![image](docs/absent.png) [anchor](docs/a.md#comment) [outside](../x.md) <img src=\"absent.svg\">
+`core/src/lib.rs` `core/src/absent.rs` `.ci/run quick` `tuning/absent/*.toml` `/v1/services` `a span that
+continues` before `io/absent.rs`
+
+[reference]: absent.md
+";
+    let page = "# The `/v1` API\n## The `/v1` API\n```sh\n# comment\n[fenced](no.md)\n```\n[up](../README.md)";
+    let pages = [
+        (README, readme),
+        ("docs/a.md", page),
+        ("docs/orphan.md", "[out](a.md)"),
+    ];
+    let pages = pages.map(|(path, text)| (path.to_owned(), Page::parse(text)));
+    let manual = Manual {
+        pages: pages.into(),
+    };
+
+    assert_eq!(
+        manual.broken_links(),
+        [
+            "README.md:2: docs/absent.png: no such file",
+            "README.md:2: docs/a.md#comment: no such heading",
+            "README.md:2: ../x.md: not a relative path inside the repository",
+            "README.md:2: absent.svg: no such file",
+            "README.md:6: absent.md: no such file",
+        ]
+    );
+    assert_eq!(
+        manual.missing_paths(),
+        [
+            "README.md:3: core/src/absent.rs does not exist",
+            "README.md:3: tuning/absent does not exist",
+            "README.md:4: io/absent.rs does not exist",
+        ]
+    );
+    assert_eq!(
+        manual.unreachable_pages(),
+        ["docs/orphan.md: no link leads here from README.md"]
+    );
+}
