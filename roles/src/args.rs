@@ -423,6 +423,9 @@ pub struct Flags {
     /// How bytes reach the cores: auto, ring or plain [default: auto] [env: ROLLCALL__NODE__TRANSPORT]
     #[arg(long, global = true, value_name = "KIND")]
     transport: Option<String>,
+    /// I/O runtime: auto, io_uring or epoll; auto falls back to epoll [default: auto] [env: ROLLCALL__NODE__RUNTIME]
+    #[arg(long, global = true, value_name = "KIND")]
+    runtime: Option<String>,
     /// Address of the clients' Bolt connections, port 0 lets the system choose [default: localhost:9600]
     /// [env: ROLLCALL__SESSION__LISTEN]
     #[arg(long, global = true, value_name = "ADDR")]
@@ -507,6 +510,7 @@ impl Flags {
         let flags = [
             ("--cores", "node", "cores", self.cores),
             ("--transport", "node", "transport", self.transport),
+            ("--runtime", "node", "runtime", self.runtime),
             ("--listen", "session", "listen", self.listen),
             ("--session-http", "session", "http", self.session_http),
             ("--meta-http", "meta", "http", self.meta_http),
@@ -622,6 +626,7 @@ mod tests {
             "secret_file" => secret,
             "meta" => "127.0.0.2",
             "transport" => "plain",
+            "runtime" => "epoll",
             "filter" => "debug",
             "format" => "json",
             "listen" if flag.section == "cluster" => "127.0.0.2:9614",

@@ -50,7 +50,7 @@ fn run() -> Result<(), Error> {
     };
     match args.command.unwrap_or_default() {
         Command::Serve => serve(args.flags),
-        Command::CheckConfig => print(&load(args.flags)?.to_string()),
+        Command::CheckConfig => check_config(args.flags),
         Command::Journal { directory, verify } => {
             let survey = journal::survey(&directory)?;
             print(&survey.to_string())?;
@@ -95,6 +95,14 @@ fn run() -> Result<(), Error> {
         Command::Completions { shell } => print(&completion::script(shell).map_err(Error::Output)?),
         Command::Man => print(&manual()?),
     }
+}
+
+fn check_config(flags: Flags) -> Result<(), Error> {
+    let config = load(flags)?;
+    for warning in config.warnings() {
+        complain(&format!("warning: {warning}"));
+    }
+    print(&config.to_string())
 }
 
 fn show_status(door: &Door, json: bool, patience: Option<Duration>) -> Result<(), Error> {

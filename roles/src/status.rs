@@ -1,12 +1,13 @@
 //! `rollcall status`: a cluster as one of its nodes tells it, as a table, and what is wrong with it. Also how the shell's commands ask a node.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 
 use serde::Deserialize;
 
 use crate::door::Door;
-use crate::table::Table;
+use crate::table::{Table, printable};
 
 /// Why a request to a node failed.
 #[derive(Debug)]
@@ -70,6 +71,12 @@ pub struct Status {
     #[serde(default)]
     raft: Option<Raft>,
     troubles: Vec<String>,
+    /// The I/O runtime of the queried node. Older nodes do not send it.
+    #[serde(default)]
+    runtime: Option<String>,
+    /// The configuration warnings of the queried node. They are not faults.
+    #[serde(default)]
+    warnings: Vec<String>,
     #[serde(default)]
     slots: Option<Slots>,
     pub(crate) nodes: Vec<Node>,
@@ -112,6 +119,9 @@ impl Held {
 struct Raft {
     term: u64,
     voters: Vec<String>,
+    /// The peer address of each member, by id. Older nodes do not send it.
+    #[serde(default)]
+    addresses: BTreeMap<String, String>,
     #[serde(default)]
     written: u64,
     #[serde(default)]
@@ -295,6 +305,14 @@ impl fmt::Display for Status {
                 "{count} slots on {copies} nodes each: {moving} moving, {not_level} being copied, {incomplete} not complete, {short} short of copies{paused}"
             )?;
         }
+        let queried = self.node.as_deref();
+        let queried = queried.map_or(String::new(), |id| format!(" on {}", self.name_of(id)));
+        if let Some(runtime) = &self.runtime {
+            writeln!(f, "Runtime{queried}: {}", printable(runtime))?;
+        }
+        for warning in &self.warnings {
+            writeln!(f, "Warning{queried}: {}", printable(warning))?;
+        }
         let head = [
             "NODE",
             "NAME",
@@ -314,6 +332,17 @@ impl fmt::Display for Status {
 }
 
 impl Status {
+    /// A node by name and address. One that is down has left the node list, and only Raft knows its address.
+    fn name_of(&self, id: &str) -> String {
+        let listed = self.nodes.iter().find(|node| node.id == id);
+        let address = self.raft.as_ref().and_then(|raft| raft.addresses.get(id));
+        printable(&match (listed, address) {
+            (Some(node), _) => format!("{} ({})", node.name, node.address),
+            (None, Some(address)) => format!("{address} (id {id})"),
+            (None, None) => format!("with id {id}"),
+        })
+    }
+
     fn row(&self, node: &Node) -> [String; 12] {
         let count = |of: fn(&Counts) -> u64| {
             let counts = node.counts.as_ref();
@@ -370,6 +399,20 @@ mod tests {
                 "node b does not answer"
             ]
         );
+    }
+
+    #[test]
+    fn the_runtime_and_warnings_are_shown_and_are_no_faults() {
+        let json = r#"{"cluster":null,"troubles":[],"nodes":[],"runtime":"epoll","warnings":["a key is deprecated"]}"#;
+        let status: Status = serde_json::from_str(json).expect("a status");
+
+        let text = status.to_string();
+
+        assert!(
+            text.contains("\nRuntime: epoll\nWarning: a key is deprecated\n"),
+            "{text}"
+        );
+        assert!(status.unrest().is_empty());
     }
 
     #[test]
