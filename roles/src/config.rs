@@ -1,6 +1,7 @@
-//! The configuration: a TOML file, then `ROLLCALL__SECTION__KEY`, then flags become one checked [`Config`].
+//! Loads a TOML file, `ROLLCALL__SECTION__KEY` variables and flags into one validated [`Config`].
 //!
-//! Values are parsed once, here. Whoever holds a `Config` holds one that can be run.
+//! Values are parsed once, here. `roles/rollcall.example.toml` is the one description of each key with its default and
+//! range; tests check it against this code and generate `docs/reference/configuration.md` from it.
 
 use std::fmt;
 use std::path::Path;
@@ -52,27 +53,27 @@ const ADDRESS: &str = "must be an address with a port, such as 127.0.0.1:9600 or
 /// Everything that can be set, checked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Config {
-    /// What this node is.
+    /// The identity and resources of this node.
     pub node: NodeConfig,
-    /// The role that clients talk to.
+    /// The role that holds client connections.
     pub session: SessionConfig,
-    /// The role that holds the datums.
+    /// The role that stores publishers.
     pub data: DataConfig,
-    /// The role that knows the members.
+    /// The role that stores cluster membership and operator settings.
     pub meta: MetaConfig,
-    /// Clients of another protocol.
+    /// Listeners and options for Nacos clients.
     pub nacos: NacosConfig,
-    /// Whoever looks for services by DNS.
+    /// Service discovery over DNS.
     pub dns: DnsConfig,
-    /// Which nodes keep one truth together.
+    /// Cluster membership and replication.
     pub cluster: ClusterConfig,
-    /// How ports prove who they are, and who may come.
+    /// Certificates and the TLS mode of each port.
     pub tls: TlsConfig,
-    /// Which ports take whoever reaches them.
+    /// Unauthenticated access from other hosts.
     pub access: AccessConfig,
-    /// Who may change things over HTTP.
+    /// Access to the admin API.
     pub admin: AdminConfig,
-    /// What is written to standard error.
+    /// Logging to standard error.
     pub log: LogConfig,
     /// The keys of listeners that are off because a configured listener uses their default port.
     #[serde(skip)]
@@ -176,8 +177,8 @@ impl Config {
         let is_hidden = listen.is_loopback() && !http.is_loopback();
         (is_hidden && self.node.advertise.is_none()).then(|| {
             format!(
-                "[session] http = {http} tells other hosts of no server, as [session] listen = {listen} serves this host only: \
-                 set listen to an address that clients reach, such as 0.0.0.0:{}, or set [node] advertise",
+                "[session] http = {http} returns an empty server list to other hosts, because [session] listen = {listen} is a loopback address: \
+                 set listen to an address that clients can reach, such as 0.0.0.0:{}, or set [node] advertise",
                 listen.port()
             )
         })
@@ -191,9 +192,9 @@ impl Config {
             Some(advertise) => advertise
                 .host()
                 .contains(':')
-                .then(|| format!("[node] advertise = {advertise}: {must}, advertise a host name")),
+                .then(|| format!("[node] advertise = {advertise}: {must}; advertise a host name")),
             None => listen.is_one_of_ipv6().then(|| {
-                format!("[session] listen = {listen}: {must}, set [node] advertise to a host name")
+                format!("[session] listen = {listen}: {must}; set [node] advertise to a host name")
             }),
         }
     }
@@ -205,7 +206,7 @@ impl Config {
         } = &self.cluster;
         let is_meant = name.is_some() || secret_file.is_some();
         (is_meant && !self.cluster.is_on()).then(|| {
-            "[cluster] name and secret_file do nothing without meta (--meta): this node is alone".to_owned()
+            "[cluster] name and secret_file have no effect without [cluster] meta (--meta): this node is standalone".to_owned()
         })
     }
 
@@ -213,7 +214,7 @@ impl Config {
     fn links_can_be_read(&self) -> Option<String> {
         let leaves = self.cluster.is_on() && self.cluster.leaves_this_host();
         (leaves && self.tls.links == Demand::Off).then(|| {
-            "nodes speak to each other in the clear: set [tls] certificate, key and authority unless the network between them is yours"
+            "traffic between nodes is not encrypted: set [tls] certificate, key and authority unless the network is trusted"
                 .to_owned()
         })
     }
@@ -230,8 +231,8 @@ impl Config {
             && !self.access.is_open(Port::Dns)
         {
             settings.clash(format!(
-                "[dns] listen = {listen} is reached from elsewhere, and whoever asks there shows no key: add \"dns\" to [access] open \
-                 (--open dns), and it sees what the key `anonymous` may subscribe to, or all while there is no key"
+                "[dns] listen = {listen} is reachable from other hosts and DNS has no authentication: add \"dns\" to [access] open \
+                 (--open dns) to expose the services that the key `anonymous` may subscribe to, or all services while no key exists"
             ));
         }
         if self.access.demands_keys() || !self.serves_clients() {
@@ -250,8 +251,8 @@ impl Config {
         });
         if let Some((key, ListenOrOff::At(listen), _, _)) = unsaid {
             settings.clash(format!(
-                "{key} = {listen} is reached from elsewhere, and nothing says who may come: [access] open = [\"bolt\", \"nacos\"] \
-                 (--open bolt,nacos) lets in all clients that reach it, open = [] only those with a key (`rollcall access add-key`)"
+                "{key} = {listen} is reachable from other hosts and needs an access policy: set [access] open = [\"bolt\", \"nacos\"] \
+                 (--open bolt,nacos) to allow all clients, or open = [] to allow only clients with a key (`rollcall access add-key`)"
             ));
         }
     }
@@ -285,9 +286,11 @@ impl Config {
         };
         let keys = match self.access.demands_keys() {
             true => {
-                "# who has no key may do nothing there but ask for servers, health and metrics\n"
+                "# without an access key, only server discovery, health checks and metrics are available\n"
             }
-            false => "# and may do what [admin] and `rollcall access list` say\n",
+            false => {
+                "# permissions are set by [admin] and by the access keys (`rollcall access list`)\n"
+            }
         };
         ports.map(line).chain([keys.to_owned()]).collect()
     }
@@ -321,7 +324,7 @@ impl Config {
                 .find(|(_, other)| address.overlaps(*other));
             if let Some((other_key, other)) = twin {
                 settings.clash(format!(
-                    "{other_key} = {other} and {key} = {address}: each needs a port of its own"
+                    "{other_key} = {other} and {key} = {address}: each listener needs its own port"
                 ));
             }
         }

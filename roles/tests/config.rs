@@ -11,6 +11,8 @@ use rollcall::config::{Config, FlagValue, MaskedString, Settings};
 mod bad_input;
 #[path = "config/compatibility.rs"]
 mod compatibility;
+#[path = "config/reference.rs"]
+mod reference;
 
 fn crate_folder() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
@@ -83,32 +85,24 @@ fn every_invalid_file_is_refused_with_the_lines_it_expects() {
 
 #[test]
 fn the_example_tells_every_key_with_its_default() {
-    let example =
-        fs::read_to_string(crate_folder().join("rollcall.example.toml")).expect("the example");
-    let uncommented = example
+    let sections = reference::sections();
+    let mut described: Vec<_> = sections
+        .iter()
+        .flat_map(|section| section.keys.iter().map(|key| (section.name, key.name)))
+        .collect();
+    described.sort_unstable();
+    let uncommented = reference::EXAMPLE
         .replace("\n# advertise = ", "\nadvertise = ")
         .replace("\n# bind = ", "\nbind = ")
         .replace("\n# name = ", "\nname = ")
+        .replace("\n# open = ", "\nopen = ")
         .replace("\n# token = ", "\ntoken = ");
 
-    let told = parse("example", &example).expect("the example is valid");
+    let defaults = parse("example", reference::EXAMPLE).expect("the example is valid");
     let with_all = parse("example", &uncommented).expect("the commented keys are valid too");
 
-    assert_eq!(told, Config::default());
-    for (section, keys) in with_all.to_string().parse::<toml::Table>().expect("TOML") {
-        let written = example
-            .split(&format!("[{section}]\n"))
-            .nth(1)
-            .expect("the section is in the example");
-        let written = written.split("\n[").next().unwrap_or_default();
-        for key in keys.as_table().expect("a section").keys() {
-            let stands = written.lines().any(|line| {
-                line.trim_start_matches("# ")
-                    .starts_with(&format!("{key} = "))
-            });
-            assert!(stands, "[{section}] {key} is not in the example");
-        }
-    }
+    assert_eq!(defaults, Config::default());
+    assert_eq!(described, Config::keys());
     assert!(with_all.node.advertise.is_some() && with_all.admin.token.is_some());
 }
 
@@ -191,8 +185,8 @@ fn an_error_names_the_variable_or_flag_it_comes_from() {
     let expected = [
         "config command line: --cores = none: must be \"all\" or a number from 1 to 256",
         "config environment: ROLLCALL__DATA__HTTP = nowhere: must be an address with a port, such as 127.0.0.1:9600 or [::1]:9600",
-        "config environment: ROLLCALL__CORES: no such key, nearest is ROLLCALL__NODE__CORES",
-        "config environment: ROLLCALL__SESSION__IDEL_CLOSE_MS: no such key, nearest is ROLLCALL__SESSION__IDLE_CLOSE_MS",
+        "config environment: ROLLCALL__CORES: unknown key; did you mean ROLLCALL__NODE__CORES?",
+        "config environment: ROLLCALL__SESSION__IDEL_CLOSE_MS: unknown key; did you mean ROLLCALL__SESSION__IDLE_CLOSE_MS?",
     ];
     assert_eq!(told.lines().collect::<Vec<_>>(), expected);
 }
@@ -268,14 +262,14 @@ fn a_secret_that_others_can_read_or_that_is_guessed_is_refused_and_a_good_one_is
         (
             "correct-horse-battery",
             0o644,
-            "others have rights to it (mode 644): chmod 600",
+            "is accessible to other users (mode 644): run chmod 600 on it",
         ),
         (
             "correct-horse-battery",
             0o620,
-            "others have rights to it (mode 620): chmod 600",
+            "is accessible to other users (mode 620): run chmod 600 on it",
         ),
-        ("short\n", 0o600, "has 5 bytes: must be 16 to 4096"),
+        ("short\n", 0o600, "has 5 bytes: must have 16 to 4096"),
     ] {
         let refused = write(secret, mode).expect_err(told);
         assert!(refused[0].ends_with(told), "{refused:?}");
@@ -298,11 +292,11 @@ fn check_config_says_what_a_node_would_be_in_which_cluster() {
     let alone = Config::default().to_string();
 
     let summary = "# node HOST (session,data,meta) of cluster default\n\
-                   # listens for other nodes at 127.0.0.2:9614, which reach it at 127.0.0.2:9614, no shared secret\n\
-                   # keeps links to 127.0.0.3:9614, 127.0.0.4:9614\n";
+                   # listens for other nodes on 127.0.0.2:9614, advertised as 127.0.0.2:9614, no shared secret\n\
+                   # other meta nodes: 127.0.0.3:9614, 127.0.0.4:9614\n";
     assert!(named.starts_with(summary), "{named}");
     assert!(
-        alone.starts_with("# this node is alone: no [cluster] meta\n"),
+        alone.starts_with("# standalone node: [cluster] meta is not set\n"),
         "{alone}"
     );
 }

@@ -147,7 +147,7 @@ impl Access {
         match is_known || self.is_of_this_host(&head.headers, peer) {
             true => Ok(()),
             false => Err(Problem::Forbidden {
-                why: "nothing says who may come from another host: add a key (`rollcall access add-key`), or \"nacos\" to [access] open",
+                why: "clients on other hosts are not allowed: create an access key (`rollcall access add-key`), or add \"nacos\" to [access] open",
             }),
         }
     }
@@ -217,14 +217,14 @@ impl Access {
             Proof::Right(right) => return Ok(right),
             Proof::Wrong => {
                 return Err(Problem::Unauthorized {
-                    why: "the bearer token is wrong",
+                    why: "invalid bearer token: send the admin token, or an access key as NAME:SECRET",
                 });
             }
             Proof::Nothing => (),
         }
         if is_of_a_browser(headers) {
             return Err(Problem::Forbidden {
-                why: "a browser may do this only with the bearer token",
+                why: "browser requests need a bearer token for this operation",
             });
         }
         if self.is_open {
@@ -249,16 +249,16 @@ impl Access {
     fn lacking(&self, is_of_this_host: bool) -> Problem {
         match (&self.token, is_of_this_host) {
             (Some(_), true) => Problem::Unauthorized {
-                why: "a bearer token is needed, from this host too unless [admin] trust_loopback = true",
+                why: "authentication required: send a bearer token; local requests need one too unless [admin] trust_loopback = true",
             },
             (Some(_), false) => Problem::Unauthorized {
-                why: "a bearer token is needed",
+                why: "authentication required: send a bearer token",
             },
             (None, true) => Problem::Forbidden {
-                why: "changes from this host need [admin] token, or trust_loopback = true",
+                why: "local admin requests are disabled: set [admin] token or [admin] trust_loopback = true on the node",
             },
             (None, false) => Problem::Forbidden {
-                why: "from another host that needs a right: [admin] token, an operator's certificate, or a key with --may",
+                why: "remote admin requests need credentials: set [admin] token on the node, or use an operator certificate or an access key created with --may",
             },
         }
     }
@@ -274,7 +274,7 @@ impl Access {
         match names.all(|name| name.is_some_and(|name| self.is_ours(name))) {
             true => Ok(()),
             false => Err(Problem::Misdirected {
-                why: "this node does not know the name in Host as its own: ask by address, or list the name under [admin] host_names",
+                why: "unknown name in the Host header: use the node's IP address, or add the name to [admin] host_names",
             }),
         }
     }
@@ -300,13 +300,13 @@ impl Access {
 pub(super) fn lacking(needs: Power) -> Problem {
     let why = match needs {
         Power::Nothing | Power::Read => {
-            "who you are may not read here: rollcall access add-key NAME --may read"
+            "permission denied: this request needs the read permission (`rollcall access add-key NAME --may read`)"
         }
         Power::Operate => {
-            "who you are may not give orders: rollcall access add-key NAME --may operate"
+            "permission denied: this request needs the operate permission (`rollcall access add-key NAME --may operate`)"
         }
         Power::Administer => {
-            "who you are may not change the cluster or who may do what: rollcall access add-key NAME --may administer"
+            "permission denied: this request needs the administer permission (`rollcall access add-key NAME --may administer`)"
         }
     };
     Problem::Forbidden { why }

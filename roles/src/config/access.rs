@@ -1,4 +1,4 @@
-//! `[access]`: which ports take whoever reaches them from elsewhere.
+//! `[access]`: the listeners that allow unauthenticated access from other hosts.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,11 +11,7 @@ use super::settings::Settings;
 /// The keys of `[access]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct AccessConfig {
-    /// Ports that take whoever reaches them, though nobody there proves who it is: `"bolt"` and `"nacos"`, whose clients publish and see everything
-    /// until there is a key; `"http"`, where everything can be changed then; `"links"`, where whoever comes is a node; `"dns"`, where
-    /// whoever asks shows no key ever. Default: not said. A node that
-    /// clients reach from elsewhere, and need show no certificate, starts only when it is: where neither of theirs is open, who has no key may do
-    /// nothing.
+    /// The listeners that allow unauthenticated remote access. A list without Bolt and Nacos requires a key from every client.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub open: Option<Ports>,
     /// Whether `open` was not set and is implied by a non-loopback `[session] listen`.
@@ -44,7 +40,7 @@ pub struct Ports(Vec<Port>);
 
 impl AccessConfig {
     pub(super) fn read(settings: &mut Settings) -> Self {
-        let must = "must be a list of \"bolt\", \"nacos\", \"http\", \"links\" and \"dns\", or an empty one";
+        let must = "must be a list of \"bolt\", \"nacos\", \"http\", \"links\" and \"dns\", or an empty list";
         Self {
             open: settings.parsed_if_said("access", "open", must),
             is_implied: false,

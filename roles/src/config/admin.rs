@@ -1,4 +1,4 @@
-//! `[admin]`: who may change things over HTTP.
+//! `[admin]`: access to the admin API.
 
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -13,22 +13,17 @@ use super::settings::Settings;
 /// The keys of `[admin]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct AdminConfig {
-    /// Bearer token that changing HTTP requests must carry. Default: none, then only those from this machine are taken. At least 16 visible ASCII characters. Better said by the environment than in a file that others can read.
+    /// The bearer token for admin changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<MaskedString>,
     /// Deprecated. If true, admin changes from any host and under any host name need no token.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allow_unauthenticated_admin: Option<bool>,
-    /// Whether who connects over loopback may change things without the token, over HTTP and by a Bolt
-    /// `CancelAddressRequest`. Default: true as long as there is no token, then false: behind a sidecar, a port-forward or a
-    /// proxy everybody comes over loopback.
+    /// Whether loopback connections may make admin changes without the token, over HTTP and Bolt.
     pub trust_loopback: bool,
-    /// Names under which this node is asked over HTTP. Default: none. Addresses, `localhost` and the advertised host are known
-    /// anyway; health, metrics and discovery are answered under any name, all else is refused under another one, which a web
-    /// page may have let point here.
+    /// The names accepted in the `Host` header, in addition to IP addresses, `localhost` and the advertised host.
     pub host_names: Vec<String>,
-    /// Addresses from which a Bolt `CancelAddressRequest` counts, beside a trusted loopback. Default: none. Each address listed can
-    /// take any client's registrations off the registry.
+    /// The addresses that may send a Bolt `CancelAddressRequest`, in addition to trusted loopback.
     pub cancel_address_from: Vec<IpAddr>,
 }
 

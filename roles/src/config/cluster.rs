@@ -1,4 +1,4 @@
-//! `[cluster]`: which nodes keep one truth together, and how they know each other.
+//! `[cluster]`: cluster membership, replication and authentication between nodes.
 
 use std::fmt;
 use std::fs;
@@ -25,7 +25,7 @@ pub const LINK_PORT: u16 = 9614;
 /// On how many nodes a service can be kept.
 pub const COPIES: RangeInclusive<u8> = 1..=7;
 /// What other data centers are given as.
-const CENTERS: &str = "must be up to 64 data centers, each as name=server, such as [\"west=http://10.1.0.1\", \"west=http://10.1.0.2\"]";
+const CENTERS: &str = "must be a list of name=server entries for at most 64 data centers, such as [\"west=http://10.1.0.1\", \"west=http://10.1.0.2\"]";
 /// What a cluster is called that was given no name, as it may be on one host.
 const UNNAMED: &str = "default";
 /// Rights to a file that a secret must not have: others any, its group to write.
@@ -34,37 +34,32 @@ const TOO_OPEN: u32 = 0o027;
 /// The keys of `[cluster]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ClusterConfig {
-    /// Name of the cluster, the same on all its nodes. Default: none. Mandatory where nodes reach beyond this host.
+    /// The name of the cluster, the same on all nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// File with the secret that all nodes share: 16 to 4096 bytes, blanks around them not counted, which others must not be able to
-    /// read. Default: none. Mandatory where nodes reach beyond this host.
+    /// The file that contains the secret shared by all nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret_file: Option<PathBuf>,
-    /// What is in that file.
+    /// The content of that file.
     #[serde(skip)]
     pub secret: Option<Secret>,
-    /// The nodes that run meta, the same list on all nodes: addresses or host names, with or without a port. Default: none, then this
-    /// node is alone.
+    /// The nodes that run the meta role; empty for a standalone node.
     pub meta: Vec<MetaNode>,
-    /// Address of the links between nodes. Default: `"localhost:9614"`. Not opened without `meta`.
+    /// The address for connections from other nodes.
     pub listen: Listen,
-    /// Host, or host and port, under which other nodes reach this one. Default: the address of `listen`. Mandatory where that is all
-    /// addresses.
+    /// The address at which other nodes reach this node, if it differs from `listen`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advertise: Option<Advertise>,
-    /// On how many nodes each service is kept, its owner included. Default: 3. Range: 1 to 7. Fewer nodes keep fewer.
+    /// The number of replicas of each service, including the owner.
     pub copies: u8,
-    /// Other data centers that subscribers of scope global see beside this one, each as `name=server`, once for every server that is
-    /// named: a host where clients connect there, or `http://` and one that tells who takes clients. Default: none. Once the cluster
-    /// knows a center, commands alone change it or take it back.
+    /// The other data centers that subscribers with scope `global` see.
     pub data_centers: DataCenters,
 }
 
 impl ClusterConfig {
     pub(super) fn read(settings: &mut Settings, node: &NodeConfig) -> Self {
         let section = "cluster";
-        let must = "must be a name of 1 to 1024 bytes without blanks";
+        let must = "must be a name of 1 to 1024 bytes without whitespace";
         let name: Option<WireName> = settings.parsed_if_said(section, "name", must);
         let (secret_file, secret) = read_secret(settings).unzip();
         let reachable = "must be a host or address that other nodes can reach, with or without a port, such as 10.0.0.5";
@@ -153,13 +148,13 @@ impl ClusterConfig {
             .any(|center| &*center.name == own)
         {
             settings.clash(format!(
-                "[cluster] data_centers names {own}, which is this one by [node] data_center: name only others"
+                "[cluster] data_centers contains {own}, which is this node's own [node] data_center: list only other data centers"
             ));
         }
         if !self.is_on() {
             if node.roles != rollcall_core::link::Roles::ALL {
                 settings.clash(format!(
-                    "[node] roles = {}: a node alone plays all roles; say in [cluster] meta (--meta) which nodes run meta",
+                    "[node] roles = {}: a standalone node runs all roles; to join a cluster, list its meta nodes in [cluster] meta (--meta)",
                     node.roles
                 ));
             }
@@ -184,19 +179,19 @@ impl ClusterConfig {
     fn too_many(&self) -> Option<String> {
         let max = limits::META_NODES_MAX;
         let count = self.meta.len();
-        (count > max).then(|| format!("[cluster] meta names {count} nodes: {max} or fewer run meta, all others need not be named"))
+        (count > max).then(|| format!("[cluster] meta lists {count} nodes, but the limit is {max}: list only the nodes that run the meta role"))
     }
 
     fn named_twice(&self) -> Option<String> {
         let mut entries = self.meta.iter().enumerate().take(limits::META_NODES_MAX);
         let twice = entries.find(|(index, entry)| self.meta[..*index].contains(entry));
-        twice.map(|(_, entry)| format!("[cluster] meta names {entry} twice"))
+        twice.map(|(_, entry)| format!("[cluster] meta lists {entry} twice"))
     }
 
     fn no_port(&self) -> Option<String> {
         let listen = self.listen;
         (listen.port() == 0).then(|| {
-            format!("[cluster] listen = {listen}: other nodes have to know the port, so give one, such as {LINK_PORT}")
+            format!("[cluster] listen = {listen}: other nodes need a fixed port; set one, such as {LINK_PORT}")
         })
     }
 
@@ -204,7 +199,7 @@ impl ClusterConfig {
         let listen = self.listen;
         let is_everywhere = listen.first().ip().is_unspecified();
         (is_everywhere && self.advertise.is_none()).then(|| {
-            format!("[cluster] listen = {listen} is no address that other nodes can dial: set [cluster] advertise (--cluster-advertise) to one of this host, or listen there alone (--bind)")
+            format!("[cluster] listen = {listen} is a wildcard address that other nodes cannot connect to: set [cluster] advertise (--cluster-advertise) to an address of this host, or listen on one address (--bind)")
         })
     }
 
@@ -212,21 +207,21 @@ impl ClusterConfig {
         let listen = self.listen;
         let elsewhere = self.meta.iter().find(|entry| !entry.is_loopback())?;
         listen.is_loopback().then(|| {
-            format!("[cluster] listen = {listen} serves this host only, and {elsewhere} is another: listen where it reaches this node (--bind)")
+            format!("[cluster] listen = {listen} is a loopback address, but meta node {elsewhere} is not: listen on an address that it can reach (--bind)")
         })
     }
 
     fn no_name(&self) -> Option<String> {
         (self.leaves_this_host() && self.name.is_none()).then(|| {
-            "[cluster] meta reaches beyond this host: set [cluster] name (--cluster), the same on all nodes".to_owned()
+            "a cluster with non-loopback addresses needs a name: set [cluster] name (--cluster) to the same value on all nodes".to_owned()
         })
     }
 
     fn no_secret(&self, (demand, is_open): (Demand, bool)) -> Option<String> {
         let knows = self.secret_file.is_some() || demand == Demand::Require || is_open;
         (self.leaves_this_host() && !knows).then(|| {
-            "[cluster] meta reaches beyond this host: set [cluster] secret_file (--cluster-secret-file), the same secret on all nodes, \
-             or [tls] links = \"require\"; [access] open = [\"links\"] takes whoever reaches the port for a node"
+            "a cluster with non-loopback addresses needs authentication: set [cluster] secret_file (--cluster-secret-file) with the same secret \
+             on all nodes, or [tls] links = \"require\"; to let any peer join instead, add \"links\" to [access] open"
                 .to_owned()
         })
     }
@@ -236,12 +231,12 @@ impl ClusterConfig {
         let reached = self.advertised();
         match (me, node.roles.meta) {
             (None, true) => Some(format!(
-                "[cluster] meta = {} does not name this node, which is reached at {reached}: add it, set [cluster] advertise \
-                 (--cluster-advertise) to the entry that it is, or take meta out of [node] roles",
+                "[cluster] meta = {} does not list this node ({reached}): add it, set [cluster] advertise \
+                 (--cluster-advertise) to this node's entry in the list, or remove meta from [node] roles",
                 list(&self.meta)
             )),
             (Some(entry), false) => Some(format!(
-                "[cluster] meta names this node ({entry}), and [node] roles = {} has no meta: take it out of the one or put it into the other",
+                "[cluster] meta lists this node ({entry}), but [node] roles = {} does not include meta: remove the entry or add the role",
                 node.roles
             )),
             _ => None,
@@ -251,7 +246,7 @@ impl ClusterConfig {
     /// What this node would be, as comments before the keys.
     pub(super) fn summary(&self, node: &NodeConfig) -> String {
         if !self.is_on() {
-            return "# this node is alone: no [cluster] meta\n".to_owned();
+            return "# standalone node: [cluster] meta is not set\n".to_owned();
         }
         let others: Vec<_> = self.others().collect();
         let secret = match &self.secret_file {
@@ -259,14 +254,14 @@ impl ClusterConfig {
             None => "no shared secret".to_owned(),
         };
         format!(
-            "# node {} ({}) of cluster {}\n# listens for other nodes at {}, which reach it at {}, {secret}\n# keeps links to {}\n",
+            "# node {} ({}) of cluster {}\n# listens for other nodes on {}, advertised as {}, {secret}\n# other meta nodes: {}\n",
             node.name(),
             node.roles,
             self.name(),
             self.listen,
             self.advertised(),
             if others.is_empty() {
-                "nobody".to_owned()
+                "none".to_owned()
             } else {
                 others.join(", ")
             }
@@ -291,23 +286,25 @@ fn secret_in(path: &Path) -> Result<Secret, String> {
     let unreadable = |error: std::io::Error| format!("cannot be read: {error}");
     let metadata = fs::metadata(path).map_err(unreadable)?;
     if !metadata.is_file() {
-        return Err("is no file".to_owned());
+        return Err("is not a regular file".to_owned());
     }
     let mode = metadata.mode() & 0o777;
     if mode & TOO_OPEN != 0 {
         return Err(format!(
-            "others have rights to it (mode {mode:o}): chmod 600"
+            "is accessible to other users (mode {mode:o}): run chmod 600 on it"
         ));
     }
     if metadata.len() > 2 * limits::LINK_SECRET_BYTES_MAX as u64 {
         return Err(format!(
-            "has {} bytes: must be {} or less",
+            "has {} bytes: the limit is {}",
             metadata.len(),
             limits::LINK_SECRET_BYTES_MAX
         ));
     }
     let text = fs::read(path).map_err(unreadable)?;
-    Secret::new(&text).map_err(|unfit| format!("has {unfit}"))
+    let (low, high) = (limits::LINK_SECRET_BYTES_MIN, limits::LINK_SECRET_BYTES_MAX);
+    Secret::new(&text)
+        .map_err(|unfit| format!("has {} bytes: must have {low} to {high}", unfit.bytes))
 }
 
 /// A node of the list.

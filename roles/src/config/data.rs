@@ -1,4 +1,4 @@
-//! `[data]`: the role that holds the datums.
+//! `[data]`: the role that stores the publishers of each service.
 
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -14,26 +14,17 @@ use super::{ADDRESS, as_millis};
 /// The keys of `[data]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct DataConfig {
-    /// Address of this role's health, digest and metrics over HTTP. Default: `"localhost:9622"`; port 0 leaves the choice
-    /// to the system.
+    /// The HTTP address for this role's health checks, digests and metrics.
     pub http: Listen,
-    /// How sure it is that a restart finds every publisher in the data directory: `"interval"`, `"always"` or `"off"`.
-    /// Default: `"interval"`, which survives any end of the process, and a loss of power but for what the last
-    /// `journal_sync_ms` brought. `"always"` survives that too, and each push waits for the disk. `"off"` writes no
-    /// journal: after a restart a service is shown when its clients are back.
+    /// The durability of the publisher journal.
     pub journal: Journal,
-    /// How often the journal is brought to the medium with `journal = "interval"`, in milliseconds. Default: 1000.
-    /// Range: 10 to 60000. A loss of power takes what was not; below 100 the disk is kept busy by it.
+    /// The time between fsyncs with [`Journal::Interval`].
     #[serde(rename = "journal_sync_ms", serialize_with = "as_millis")]
     pub journal_sync: Duration,
-    /// How long publishers known from before a restart stay listed without their client, in milliseconds. Default:
-    /// 40000. Range: 0 to 600000. Clients need up to 10 s to come back, and some of Nacos 30 s more; below that their services
-    /// vanish for a moment, and a publisher that died while the node was away is listed for so long.
+    /// How long publishers recovered after a restart stay listed without their client.
     #[serde(rename = "return_grace_ms", serialize_with = "as_millis")]
     pub return_grace: Duration,
-    /// How long publishers stay listed whose connections ended, where a list would lose more than half of what it showed
-    /// in that time, in milliseconds. Default: 1500. Range: 0 to 60000. What looks like many deaths at once is most often a
-    /// cut, and the clients are on their way back. 0 removes each at once; longer hides longer cuts, and real deaths too.
+    /// How long disconnected publishers stay listed if a service would lose more than half of its publishers in that time.
     #[serde(rename = "protect_ms", serialize_with = "as_millis")]
     pub protect: Duration,
 }
@@ -59,13 +50,13 @@ impl DataConfig {
     }
 }
 
-/// How sure it is that a restart finds every publisher.
+/// The durability of the publisher journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Journal {
-    /// The kernel has what changed before it is pushed, the medium a little later.
+    /// A change is written before it is pushed, and fsynced at the next interval.
     Interval,
-    /// The medium has what changed before it is pushed.
+    /// A change is fsynced before it is pushed.
     Always,
     /// Nothing is written.
     Off,

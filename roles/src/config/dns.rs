@@ -1,4 +1,4 @@
-//! `[dns]`: whoever looks for services by DNS.
+//! `[dns]`: service discovery over DNS.
 
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -13,20 +13,17 @@ use super::settings::Settings;
 /// The keys of `[dns]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct DnsConfig {
-    /// Address for questions, by UDP and TCP, or `"off"`. Default: `"localhost:9653"`, also where other ports serve the network: nobody shows a key
-    /// here. Where another process has the port, this node says so and does without.
+    /// The address for queries over UDP and TCP. It follows `[node] bind` only to a loopback address, because DNS has no authentication.
     pub listen: ListenOrOff,
-    /// Behind the names of all services. Default: `"rollcall"`. Questions for other names are refused.
+    /// The domain of all service names.
     pub domain: Domain,
-    /// How long others may repeat an answer, in seconds. Default: 0, so that nobody is told of a provider that is gone; 1 spares this node those that ask
-    /// again and again.
+    /// The TTL of answers, in seconds.
     pub ttl_s: u32,
-    /// Which zone whoever asks is in, by its network. Default: none. Providers of its zone come first in the answer.
+    /// The zones of DNS clients by network.
     pub zones: Zones,
-    /// Whether whoever is in a zone is told of no other providers, as long as there is one. Default: false.
+    /// Whether a client gets only the providers in its own zone, as long as that zone has one.
     pub own_zone_only: bool,
-    /// How many answers of a second an address gets in full from each core; further ones say to come by TCP, so that nobody can have others flooded.
-    /// Default: 1,000; 0 is no limit. This host has none.
+    /// The maximum number of full UDP answers per second to one address from each core; 0 means no limit.
     pub answers_per_address_max: u32,
 }
 
@@ -76,8 +73,8 @@ impl DnsConfig {
         let bind = bind.filter(|ip| ip.is_loopback());
         let at = ListenOrOff::At(Listen::default_at(bind, 9653));
         let must = "must be \"off\", or an address with a port, such as 127.0.0.1:9653";
-        let domain = "must be a name, such as \"rollcall\"";
-        let zones = "must be a list of networks with their zones, such as [\"10.1.0.0/16=east\"]";
+        let domain = "must be a domain name, such as \"rollcall\"";
+        let zones = "must be a list of network=zone entries, such as [\"10.1.0.0/16=east\"]";
         let yes_or_no = "must be true or false";
         Self {
             listen: settings.parsed("dns", "listen", at, must),

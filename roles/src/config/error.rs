@@ -76,10 +76,13 @@ impl fmt::Display for ConfigError {
                 write!(f, "config {file}: line {line}: {reason}")
             }
             Self::UnknownSection { place, nearest } => {
-                write!(f, "config {place}: no such section, nearest is [{nearest}]")
+                write!(
+                    f,
+                    "config {place}: unknown section; did you mean [{nearest}]?"
+                )
             }
             Self::UnknownKey { place, nearest } => {
-                write!(f, "config {place}: no such key, nearest is {nearest}")
+                write!(f, "config {place}: unknown key; did you mean {nearest}?")
             }
             Self::Value {
                 place,

@@ -1,4 +1,4 @@
-//! `[log]`: what is written to standard error, and how.
+//! `[log]`: logging to standard error.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,13 +11,11 @@ use super::settings::Settings;
 /// The keys of `[log]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct LogConfig {
-    /// Which lines: a level (`error`, `warn`, `info`, `debug`, `trace`), or levels by module such as
-    /// `"info,rollcall=debug"`. Default: `"info"`. `trace` writes a line per message and slows a busy node.
+    /// The log level, or levels by module.
     pub filter: LogFilter,
-    /// `"human"`, `"json"` or `"auto"`. Default: `"auto"`, human on a terminal and a JSON object per line elsewhere.
+    /// The format of log lines.
     pub format: LogFormat,
-    /// One in so many services is followed at a time, with a line at each step from the client that publishes to those that are pushed; others
-    /// have their turn after 10 s. All nodes of a cluster follow the same ones if they have the same number here. 1 follows all. Default: 0, none.
+    /// One in this many services is traced from the publisher to the subscribers; 0 traces none.
     pub follow_one_in: u32,
 }
 

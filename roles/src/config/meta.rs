@@ -1,4 +1,4 @@
-//! `[meta]`: the role that knows the members and holds the operator's data.
+//! `[meta]`: the role that stores cluster membership and operator settings.
 
 use std::net::IpAddr;
 
@@ -11,8 +11,7 @@ use super::settings::Settings;
 /// The keys of `[meta]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct MetaConfig {
-    /// Address of this role's health, admin and metrics over HTTP. Default: `"localhost:9615"`; port 0 leaves the choice
-    /// to the system.
+    /// The HTTP address for this role's health checks, metrics and admin API.
     pub http: Listen,
 }
 

@@ -1,4 +1,4 @@
-//! `[nacos]`: clients that speak the protocol of Nacos.
+//! `[nacos]`: listeners and options for Nacos clients.
 
 use std::net::IpAddr;
 use std::str::FromStr;
@@ -14,18 +14,15 @@ const YES_OR_NO: &str = "must be true or false";
 /// The keys of `[nacos]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct NacosConfig {
-    /// Address for Nacos clients that speak HTTP, or `"off"`. Default: `"localhost:8848"`, as such servers have it. Where another process has the
-    /// port, this node says so and does without.
+    /// The address for Nacos HTTP clients.
     pub http: ListenOrOff,
-    /// Address of Nacos clients' gRPC connections, or `"off"`. Default: `"localhost:9848"`, the port of a server at 8848 plus 1000, as they reckon.
-    /// Where another process has the port, this node says so and does without.
+    /// The address for Nacos gRPC clients, which expect the HTTP port plus 1000.
     pub grpc: ListenOrOff,
-    /// Whether clients of Nacos and of SOFARegistry see each other's providers. Default: true. The same on all nodes.
+    /// Whether Nacos and SOFARegistry clients see each other's providers.
     pub shares_services: bool,
-    /// Whether the cluster of an instance is its zone to clients of SOFARegistry, and the other way round. Default: false: all instances are
-    /// in the zone of their node, and all others in the cluster `DEFAULT`. The same on all nodes.
+    /// Whether Nacos cluster names and SOFARegistry zones map to each other.
     pub clusters_are_zones: bool,
-    /// Addresses of clients of which each request is written to the log. Default: none.
+    /// The clients whose requests are all logged.
     pub traced: Addresses,
 }
 

@@ -1,4 +1,4 @@
-//! `[node]`: what this node is, apart from the roles it plays.
+//! `[node]`: the identity and resources of this node.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -17,37 +17,29 @@ use super::settings::Settings;
 /// The keys of `[node]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct NodeConfig {
-    /// How many data-plane cores: `"all"` or a number. Default: `"all"`, every CPU that the affinity mask and the cgroup
-    /// quota leave. Range: 1 to 256; more than there are CPUs is allowed and only useful in tests. Each core costs two
-    /// threads and about 5 MB; more cores serve more connections, one is enough for some 100,000 idle ones.
+    /// The number of data-plane cores. More cores than CPUs are allowed, which is useful only in tests.
     pub cores: Cores,
     /// The I/O runtime of all threads.
     pub runtime: Runtime,
-    /// How bytes reach the cores: `"auto"`, `"ring"` or `"plain"`. Default: `"auto"`, which takes the ring where the
-    /// kernel has it (Linux 6.1) and says so in the log where not. `"ring"` refuses to start without it; `"plain"` is
-    /// about a third slower and needs no more than Linux 5.8.
+    /// The socket transport for client connections.
     pub transport: Transport,
-    /// Name of this node's data center. Default: `"DefaultDataCenter"`. It is in every push, and clients compare it, so
-    /// all nodes and clients of one cluster say the same.
+    /// The name of this node's data center, which every push carries.
     pub data_center: String,
-    /// Zone of this node, and of registrations that name none. Default: `"DEFAULT_ZONE"`. A subscriber with scope zone
-    /// sees publishers of its own zone only.
+    /// The zone of this node, and of registrations that name no zone.
     pub zone: String,
-    /// The host, or host and port, under which clients reach this node. Default: none, then a client is told the local
-    /// address of the connection it asks on, which is right unless address translation stands between.
+    /// The address at which clients reach this node, if it differs from the address of their discovery request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advertise: Option<Advertise>,
-    /// The one address of all ports of this node that are not told another. Default: none, then they are at `localhost`.
+    /// The default IP address for all listeners.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bind: Option<IpAddr>,
-    /// What people and other nodes call this node. Default: the name of its host.
+    /// The name of this node, if it differs from the host name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// What this node does: a list of `session`, `data` and `meta`. Default: all three, which a node alone always does.
+    /// The roles of this node. A standalone node runs all three.
     #[serde(serialize_with = "as_text")]
     pub roles: Roles,
-    /// Folder of what this node keeps on disk, created when first needed. Default: `"rollcall.data"` in the working
-    /// directory.
+    /// The directory for the journal and metadata.
     pub data_dir: PathBuf,
 }
 
@@ -64,9 +56,9 @@ impl NodeConfig {
                 "advertise",
                 "must be a host or address that clients can reach, with or without a port, such as 10.0.0.5 or [2001:db8::5]:9600",
             ),
-            bind: settings.parsed_if_said("node", "bind", "must be an address without a port, such as 10.0.0.5"),
+            bind: settings.parsed_if_said("node", "bind", "must be an IP address without a port, such as 10.0.0.5"),
             name: settings
-                .parsed_if_said::<WireName>("node", "name", "must be a name of 1 to 1024 bytes without blanks")
+                .parsed_if_said::<WireName>("node", "name", "must be a name of 1 to 1024 bytes without whitespace")
                 .map(|name| name.0),
             roles: settings.parsed("node", "roles", Roles::ALL, "must be a list of session, data and meta"),
             data_dir: settings.parsed::<Folder>("node", "data_dir", Folder("rollcall.data".into()), "must be a path").0,
@@ -162,7 +154,7 @@ impl FromStr for Runtime {
     }
 }
 
-/// How bytes reach the cores.
+/// The socket transport for client connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Transport {
@@ -219,7 +211,7 @@ impl FromStr for Folder {
 }
 
 fn name(settings: &mut Settings, key: &'static str, default: &str) -> String {
-    let must = "must be a name of 1 to 1024 bytes without blanks";
+    let must = "must be a name of 1 to 1024 bytes without whitespace";
     settings
         .parsed("node", key, WireName(default.to_owned()), must)
         .0

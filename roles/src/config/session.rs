@@ -1,4 +1,4 @@
-//! `[session]`: the role that clients talk to.
+//! `[session]`: the role that holds client connections.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -20,52 +20,36 @@ pub(super) const DISCOVERY_PORT: u16 = 9603;
 /// The keys of `[session]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct SessionConfig {
-    /// Address of the clients' Bolt connections. Default: `"localhost:9600"`, both loopback addresses, this machine only;
-    /// `"0.0.0.0:9600"` or `"[::]:9600"` serve the network. Port 0 leaves the choice to the system; the log tells which it was.
+    /// The address for Bolt clients.
     pub listen: Listen,
-    /// Address of discovery, health, admin and metrics over HTTP. Default: `"localhost:9603"`. Clients ask it which
-    /// sessions there are, so it should be as reachable as `listen`. Those that speak plain HTTP publish and subscribe there.
+    /// The HTTP address for discovery, the `/v1` API, health checks, metrics and the admin API.
     pub http: Listen,
-    /// How long a connection may stay without a received byte before it is closed, in milliseconds. Default: 90000.
-    /// Range: 1000 to 86400000. Clients send a heartbeat after 15 to 30 s of silence; below 60000 some of them are cut
-    /// while they are well, above it a frozen client's publishers stay listed longer.
+    /// The idle time after which a connection is closed.
     #[serde(rename = "idle_close_ms", serialize_with = "as_millis")]
     pub idle_close: Duration,
-    /// Most connections of this node. Default: 100000. Range: 1 to 10000000. One more is refused with a log line. Each
-    /// costs a descriptor and, idle, about 6 KB with the kernel's part.
+    /// The maximum number of client connections on this node.
     pub connections_max: u32,
-    /// Most connections from one address; 0 means no limit. Default: 0, because many clients may share an address
-    /// behind address translation. Range: 0 to 10000000. Loopback is never limited.
+    /// The maximum number of connections from one non-loopback address; 0 means no limit.
     pub connections_per_ip_max: u32,
-    /// Most connections of one application; 0 means no limit. Default: 0. Range: 0 to 10000000. Only clients of Nacos say what they are when
-    /// they connect, others are not counted.
+    /// The maximum number of Nacos connections of one application; 0 means no limit.
     pub connections_per_app_max: u32,
-    /// Addresses and applications with limits of their own in place of these two, each as `name=connections`. Default: none.
+    /// Limits for individual addresses and applications, which override the two limits above.
     pub connections_max_of: Exceptions,
-    /// Over how long a stopping node spreads the hand-over of its clients, in milliseconds. Default: 5000. Range: 0 to
-    /// 600000. Longer is gentler to the nodes that take them over; nothing is waited for when no client is connected.
+    /// The time over which a stopping node disconnects its clients.
     #[serde(rename = "drain_ms", serialize_with = "as_millis")]
     pub drain: Duration,
-    /// How long other session nodes have fewer clients than this one before some of its clients are asked to move there, in milliseconds; 0 is
-    /// never. Default: 30000, by when all clients know the others. Range: 0 to 3600000.
+    /// How long this node must have more clients than its peers before it asks some to move; zero disables balancing.
     #[serde(rename = "balance_after_ms", serialize_with = "as_millis")]
     pub balance_after: Duration,
-    /// How long publishers stay listed after this node closed their connection itself, in milliseconds. Default: 15000.
-    /// Range: 0 to 600000. Clients need up to 10 s to come back; below that their services vanish for a moment.
+    /// How long publishers stay listed after this node itself closed their connection.
     #[serde(rename = "grace_ms", serialize_with = "as_millis")]
     pub grace: Duration,
-    /// Most bytes of memory that publishers and subscribers of this node take, with their names; 0 means a quarter of what its
-    /// control group, or else the machine, has, and in a cluster as much less as its nodes copy each other's. Default: 0. Range: 0 to
-    /// 1125899906842624. One more is refused with the limit in the answer; lists and pushes take about as much again. What is there after a
-    /// restart with a smaller bound is served.
+    /// The memory limit for publishers and subscribers; 0 derives it from the available memory.
     pub published_bytes_max: u64,
-    /// Shortest time between two change pushes of one service, in milliseconds. Default: 0, every change goes out at once.
-    /// Range: 0 to 60000. Raising it saves work where services change faster than their subscribers care.
+    /// The minimum time between two pushes of one service.
     #[serde(rename = "push_floor_ms", serialize_with = "as_millis")]
     pub push_floor: Duration,
-    /// Most bytes that the list of one service may come to in a push. Default: 67108864. Range: 65536 to 1073741824. A
-    /// registration that would cross it is refused. Every subscriber is sent the whole list after each change, so a longer
-    /// one keeps slow readers busy for longer; what is there after a restart with a smaller bound is served.
+    /// The maximum size of one service's list in a push.
     pub list_bytes_max: u32,
 }
 
@@ -108,7 +92,7 @@ impl SessionConfig {
                 section,
                 "connections_max_of",
                 Exceptions::default(),
-                "must be a list of name=connections, such as [\"10.0.0.7=100\", \"shop=20\"]",
+                "must be a list of name=limit entries, such as [\"10.0.0.7=100\", \"shop=20\"]",
             ),
             drain: settings.millis(section, "drain_ms", Duration::from_secs(5), 0..=600_000),
             balance_after: settings.millis(

@@ -1,4 +1,4 @@
-//! `[tls]`: what this node proves itself with, whom it lets in, and which ports still speak in the clear.
+//! `[tls]`: certificates, certificate authorities and the TLS mode of each port.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -15,32 +15,27 @@ const DEMAND: &str = "must be \"off\", \"accept\" or \"require\"";
 /// The keys of `[tls]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct TlsConfig {
-    /// File with the certificate of this node, and those between it and its authority, as PEM. Default: none, then all ports speak in the clear.
-    /// It is read again when it was replaced, and on SIGHUP.
+    /// The PEM file with this node's certificate chain.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate: Option<PathBuf>,
-    /// File with the key of that certificate, as PEM.
+    /// The PEM file with the private key of that certificate.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key: Option<PathBuf>,
-    /// File with the authorities that sign the certificates of nodes, and with the lists of those that were revoked: by it nodes know each other,
-    /// and `rollcall status` and its like a node that they ask with `https://`. Default: none.
+    /// The PEM file with the certificate authorities and revocation lists for node certificates.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub authority: Option<PathBuf>,
-    /// File with the authorities that sign the certificates of clients and operators, and with the lists of those that were revoked. Default:
-    /// none, then nobody is asked for a certificate.
+    /// The PEM file with the certificate authorities and revocation lists for client and operator certificates.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_authority: Option<PathBuf>,
-    /// Whether one who speaks TLS may come without a certificate all the same. Default: false. True while clients get theirs.
+    /// Whether TLS clients may connect without a certificate although `client_authority` is set.
     pub lets_strangers_in: bool,
-    /// What clients of the Bolt port may or must do. Default: `"accept"` with a certificate, TLS and in the clear on the same port; `"require"`
-    /// when all clients speak TLS; `"off"`.
+    /// The TLS mode of the Bolt port.
     pub bolt: Demand,
-    /// The same for the HTTP ports of all roles. Clients of SOFARegistry ask there for servers, and in the clear only.
+    /// The TLS mode of the session, meta and data HTTP ports.
     pub http: Demand,
-    /// The same for the ports of Nacos clients.
+    /// The TLS mode of the Nacos ports.
     pub nacos: Demand,
-    /// The same between nodes, which show each other their certificates. Default: `"accept"` with a certificate and an authority: nodes that have
-    /// both speak TLS.
+    /// The TLS mode between nodes.
     pub links: Demand,
 }
 
@@ -92,14 +87,18 @@ impl TlsConfig {
     fn check(&self, settings: &mut Settings) {
         let wants = [self.bolt, self.http, self.nacos, self.links];
         let lacks = match (&self.certificate, &self.key) {
-            (Some(_), None) => Some("[tls] certificate is set: set [tls] key to its key, too"),
-            (None, Some(_)) => Some("[tls] key is set: set [tls] certificate, too"),
-            (None, None) if wants.iter().any(|demand| *demand != Demand::Off) => Some(
-                "a port is to speak TLS: set [tls] certificate and key (`rollcall tls init` makes both)",
-            ),
-            _ if self.links != Demand::Off && self.authority.is_none() => {
-                Some("[tls] links: nodes know each other by [tls] authority, so set that, too")
+            (Some(_), None) => {
+                Some("[tls] certificate is set without [tls] key: set the private key file")
             }
+            (None, Some(_)) => {
+                Some("[tls] key is set without [tls] certificate: set the certificate file")
+            }
+            (None, None) if wants.iter().any(|demand| *demand != Demand::Off) => Some(
+                "TLS is enabled for a port without a certificate: set [tls] certificate and key (`rollcall tls init` creates both)",
+            ),
+            _ if self.links != Demand::Off && self.authority.is_none() => Some(
+                "[tls] links is enabled without [tls] authority: set the CA file that verifies node certificates",
+            ),
             _ => None,
         };
         if let Some(lacks) = lacks {
@@ -137,11 +136,11 @@ impl TlsConfig {
     pub(super) fn who(&self, demand: Demand) -> &'static str {
         match demand {
             _ if self.knows_who_comes(demand) => {
-                "whoever shows a certificate of [tls] client_authority"
+                "TLS with a client certificate signed by [tls] client_authority"
             }
-            Demand::Off => "anybody who reaches it, in the clear",
-            Demand::Accept => "anybody who reaches it, with TLS or in the clear",
-            Demand::Require => "anybody who reaches it, with TLS",
+            Demand::Off => "any client, plaintext",
+            Demand::Accept => "any client, TLS or plaintext",
+            Demand::Require => "any client, TLS only",
         }
     }
 }
