@@ -1,24 +1,31 @@
-//! The command line as it was typed: which command, and what the flags said, not yet checked.
+//! The commands and their arguments, as typed and not yet validated.
 //!
-//! Flags are one source of settings among three, so their values stay text here and are judged where all are.
+//! The doc comments of commands and arguments are their help texts; [`help`] adds details and examples.
 
+mod flags;
+pub mod help;
+pub mod manual;
+mod topics;
+
+use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::error::{ContextKind, ErrorKind};
+use clap::{Args, FromArgMatches, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use rollcall_core::access::Power;
 
 use crate::certificates::Holder;
-use crate::config::FlagValue;
+use crate::error::Error;
+
+pub use flags::Flags;
 
 /// What was typed.
 #[derive(Debug, Parser)]
 #[command(
     name = "rollcall",
     version = crate::version(),
-    about = "Rollcall, a service registry: providers publish where they are, consumers are pushed every change",
-    after_help = "Settings come from the file, then from ROLLCALL__SECTION__KEY, then from flags; the last to speak wins.\n\
-                  Exit codes: 0 stopped in order, 1 a journal is damaged (journal --verify) or a cluster unwell (status), 64 bad usage or configuration, 69 this host cannot run it, 70 internal error."
+    about = "A service registry for SOFARegistry, Nacos, DNS and HTTP clients"
 )]
 pub struct LowArgs {
     /// What to do; `serve` where nothing is said.
@@ -29,107 +36,129 @@ pub struct LowArgs {
     pub flags: Flags,
 }
 
+impl LowArgs {
+    /// Parses a command line, starting with the program name. A request for help or the version is an [`Error::Usage`] too.
+    pub fn from_words(words: impl IntoIterator<Item = OsString>) -> Result<Self, Error> {
+        match help::command().try_get_matches_from(words) {
+            Ok(matches) => Ok(Self::from_arg_matches(&matches)?),
+            Err(error) => Err(group_help(&error).map_or(Error::Usage(error), Error::NoSubcommand)),
+        }
+    }
+}
+
+/// The help of a command group, if the error is that its subcommand is missing.
+fn group_help(error: &clap::Error) -> Option<String> {
+    if error.kind() != ErrorKind::MissingSubcommand {
+        return None;
+    }
+    let path = error.get(ContextKind::InvalidSubcommand)?.to_string();
+    let mut root = help::command();
+    root.build();
+    let group = root.find_subcommand_mut(path.rsplit(' ').next()?)?;
+    Some(group.render_help().to_string())
+}
+
 /// What to do.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Subcommand)]
 pub enum Command {
-    /// Run the node until SIGTERM or SIGINT (the default)
+    /// Run a node until SIGTERM or SIGINT (the default command)
     #[default]
     Serve,
-    /// Print the configuration in effect as TOML and end; exit code 64 if it is not valid
+    /// Validate the configuration and print the effective settings as TOML
     CheckConfig,
-    /// Print what the journal in a data directory holds: segments, records, live and dead bytes, damage. Only reads, also
-    /// while a node uses the directory
+    /// Inspect or verify the journal in a data directory
     Journal {
-        /// The data directory
+        /// Data directory of a node
         #[arg(value_name = "DIR")]
         directory: PathBuf,
-        /// End with exit code 1 when something is damaged; the torn tail that a killed node leaves is no damage
+        /// Exit with 1 if the journal is damaged
         #[arg(long)]
         verify: bool,
     },
-    /// Print the cluster as a node knows it: nodes, roles, who leads, what each serves. Ends with 1 when something is wrong, and says what
+    /// Show the nodes and the health of the cluster
     Status {
-        /// Print it as JSON
+        /// Print the status as JSON
         #[arg(long)]
         json: bool,
-        /// Wait until nothing is wrong and all slots have their copies, so that the next node may be stopped; ends with 1 if that takes longer
+        /// Wait up to SECONDS until the cluster is healthy and fully replicated
         #[arg(long, value_name = "SECONDS")]
         wait: Option<u64>,
         /// As which node
         #[command(flatten)]
         door: DoorArgs,
     },
-    /// Show what changes, how busy a node is and how long pushes take, as it goes on; `q` ends it
+    /// Show live load, push latency and the busiest services
     Top {
-        /// Print it once, as text; so it is where standard output is no terminal
+        /// Print one snapshot as text (the default if standard output is not a terminal)
         #[arg(long)]
         once: bool,
         /// Through which node
         #[command(flatten)]
         door: DoorArgs,
     },
-    /// Have a node hand over all that it keeps, so that it can be stopped for good; shows how far that is
+    /// Move all slots off a node before you remove it
     Drain {
-        /// Its name, id or address, as `status` shows them
+        /// Name, id or address of the node, as shown by `rollcall status`
         node: String,
-        /// Have it take part again instead
+        /// Cancel the drain, so that the node takes slots again
         #[arg(long)]
         cancel: bool,
         /// Through which node
         #[command(flatten)]
         door: DoorArgs,
     },
-    /// Change on how many nodes each service is kept
+    /// Set the number of replicas of each service
     Copies {
-        /// How many
+        /// Number of replicas, including the owner: 1 to 7
         #[arg(value_name = "N")]
         count: u8,
         /// Through which node
         #[command(flatten)]
         door: DoorArgs,
     },
-    /// Change which nodes run meta and so hold the truth, while they run
+    /// Add, remove, replace or recover meta (Raft) members
     Meta {
         /// What they shall do
         #[command(subcommand)]
         order: MetaOrder,
     },
-    /// Have slots stay where they are, or go on to where they should be
+    /// Pause or resume rebalancing
     Moves {
-        /// What they shall do
+        /// What to do with rebalancing
+        #[arg(value_name = "ACTION")]
         wish: Moves,
         /// Through which node
         #[command(flatten)]
         door: DoorArgs,
     },
-    /// Change which other data centers subscribers of scope global see beside this one
+    /// Add or remove a remote data center
     Center {
         /// What is to change
         #[command(subcommand)]
         order: CenterOrder,
     },
-    /// Print all that operators have set, to keep it: switches, blacklist, values for clients, clients that are off
+    /// Print the operator settings as JSON
     Backup {
         /// Through which node
         #[command(flatten)]
         door: DoorArgs,
     },
-    /// Set again what a backup holds. What was set beside it stays
+    /// Restore operator settings from a backup
     Restore {
-        /// What `backup` has printed
+        /// File written by `rollcall backup`
         #[arg(value_name = "FILE")]
         file: PathBuf,
         /// Through which node
         #[command(flatten)]
         door: DoorArgs,
     },
-    /// Change who may publish, subscribe and give orders
+    /// Manage access keys and their permissions
     Access {
         /// What is to change
         #[command(subcommand)]
         order: AccessOrder,
     },
-    /// Make the certificates with which nodes, operators and clients speak TLS, for whoever has no authority of their own
+    /// Create and revoke TLS certificates
     Tls {
         /// Which
         #[command(subcommand)]
@@ -138,46 +167,50 @@ pub enum Command {
     /// What clients do
     #[command(flatten)]
     Client(ClientOrder),
-    /// Show a registry at work on this machine: nodes, and providers that come, go and crash. Says what to try on it; Ctrl-C ends all of it
+    /// Run a local demo with nodes, publishers and subscribers
     Demo {
-        /// How many nodes
+        /// Number of nodes, 1 to 9
         #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=9))]
         nodes: u8,
     },
-    /// Print the script by which a shell completes commands, and names that a node knows
+    /// Print a shell completion script
     Completions {
-        /// Which shell
+        /// Shell to generate the script for
         shell: Shell,
     },
-    /// Print the manual page in roff
-    Man,
+    /// Print the manual page in roff, or write the pages of all commands
+    Man {
+        /// Write rollcall.1 and one page per command to DIR, creating it if needed
+        #[arg(long, value_name = "DIR")]
+        out_dir: Option<PathBuf>,
+    },
 }
 
 /// What clients do, from a shell.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum ClientOrder {
-    /// Provide a service for as long as this runs, or a command does
+    /// Register a provider of a service for as long as this command runs
     Publish {
         /// Which
         #[command(flatten)]
         service: ServiceArgs,
-        /// Where it is, as consumers are told: 10.0.0.7:12200
+        /// Address that subscribers receive, such as 10.0.0.7:12200
         #[arg(value_name = "PROVIDER")]
         provider: String,
-        /// Run this in a shell, and end with it
+        /// Run COMMAND with `sh -c`, and deregister when it exits
         #[arg(long = "while", value_name = "COMMAND")]
         command: Option<String>,
     },
-    /// Print who provides a service, and then who comes (+) and goes (-)
+    /// Print the providers of a service, then each one added (+) or removed (-)
     Subscribe {
         /// Which
         #[command(flatten)]
         service: ServiceArgs,
-        /// Only print who does now
+        /// Print the current providers, one per line, and exit
         #[arg(long)]
         once: bool,
     },
-    /// Print who publishes a service and who subscribes to it, wherever they are connected
+    /// Show the publishers and subscribers of a service on all nodes
     Show {
         /// Which
         #[command(flatten)]
@@ -186,27 +219,27 @@ pub enum ClientOrder {
         #[command(flatten)]
         node: SessionArgs,
     },
-    /// Print the clients of a node
+    /// List the clients connected to a node
     Clients {
         /// Of which
         #[command(flatten)]
         node: SessionArgs,
     },
-    /// Print what clients of a node publish and subscribe to
+    /// Show what the clients at an address publish and subscribe to
     Who {
-        /// Where they are: IP, or IP:PORT for one of them
+        /// Client address: IP for all its connections, or IP:PORT for one
         #[arg(value_name = "ADDRESS")]
         address: String,
         /// Of which node
         #[command(flatten)]
         node: SessionArgs,
     },
-    /// Print the names of all services
+    /// List the services of a group
     List {
-        /// Of which group [default: DEFAULT_GROUP]
+        /// Service group [default: DEFAULT_GROUP]
         #[arg(long, default_value = "", hide_default_value = true)]
         group: String,
-        /// HTTP port of any node for clients
+        /// Session or Nacos HTTP port of any node; prefix with https:// for TLS
         #[arg(long, value_name = "ADDR", default_value = CLIENTS)]
         http: String,
     },
@@ -215,36 +248,35 @@ pub enum ClientOrder {
 /// What becomes of the access keys.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum AccessOrder {
-    /// Make a key and print its secret, or give one that is there other rights. As long as there is none, everybody may do everything
+    /// Create an access key, or replace its permissions, and print its secret
     AddKey {
-        /// What it is called; `anonymous` is whoever shows none
+        /// Name of the key; `anonymous` applies to clients without a key
         name: String,
-        /// The services that it may publish: a dataId, or dataId#@#instanceId#@#group; * stands for any text
+        /// Services that the key may publish
         #[arg(long, value_name = "SERVICE,…", default_value = "")]
         publish: String,
-        /// Those that it may subscribe to
+        /// Services that the key may subscribe to
         #[arg(long, value_name = "SERVICE,…", default_value = "")]
         subscribe: String,
-        /// What it may do on the ports of operators, each with what stands before it: read who is there, operate (switches, clients, moves),
-        /// administer (keys, nodes, centers). It shows `Authorization: Bearer NAME:SECRET`, or a certificate of that name
-        #[arg(long, value_name = "WHAT", default_value = "nothing")]
+        /// Admin role of the key: nothing, read, operate or administer
+        #[arg(long, value_name = "ROLE", default_value = "nothing")]
         may: Power,
-        /// Make the first key though clients are here that have none
+        /// Create the first key even though it locks out connected clients
         #[arg(long)]
         anyway: bool,
         /// Through which node
         #[command(flatten)]
         door: DoorArgs,
     },
-    /// Let nobody in by a key any more
+    /// Remove an access key
     RemoveKey {
-        /// Its name
+        /// Name of the key
         name: String,
         /// Through which node
         #[command(flatten)]
         door: DoorArgs,
     },
-    /// Print all keys and what they may do, as JSON
+    /// Print all access keys and their permissions as JSON
     List {
         /// From which node
         #[command(flatten)]
@@ -255,37 +287,37 @@ pub enum AccessOrder {
 /// Which certificates are made, or count no more.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum TlsOrder {
-    /// Make the authorities of a cluster, and a first certificate for its nodes, an operator and a client; prints what to write where
+    /// Create the certificate authorities of a cluster and its first certificates
     Init {
-        /// Name of the cluster
+        /// Cluster name
         #[arg(long, value_name = "NAME")]
         name: String,
-        /// All names and addresses under which clients reach the nodes
+        /// All host names and IP addresses at which clients reach the nodes
         #[arg(long, value_name = "HOST,…", value_delimiter = ',', required = true)]
         hosts: Vec<String>,
-        /// Where to put them
+        /// Directory to write the files to
         #[arg(long, value_name = "DIR", default_value = "tls")]
         folder: PathBuf,
     },
-    /// Make one more certificate, or one that takes the place of that name: nodes read it again by themselves
+    /// Issue or renew a certificate
     Sign {
-        /// What it is called: NAME.pem and NAME.key
+        /// Name of the certificate; the files are NAME.pem and NAME.key
         name: String,
-        /// Whom it is for [default: client]
-        #[arg(long = "for", value_name = "WHOM", value_enum)]
+        /// Kind of certificate [default: client]
+        #[arg(long = "for", value_name = "KIND", value_enum)]
         holder: Option<Holder>,
-        /// The names and addresses of a node
+        /// Host names and IP addresses of the node; required with `--for node`
         #[arg(long, value_name = "HOST,…", value_delimiter = ',')]
         hosts: Vec<String>,
-        /// Where the authorities are
+        /// Directory created by `rollcall tls init`
         #[arg(long, value_name = "DIR", default_value = "tls")]
         folder: PathBuf,
     },
-    /// Have nodes refuse a client or an operator from now on
+    /// Revoke a client or operator certificate
     Revoke {
-        /// What its certificate is called
+        /// Name of the certificate
         name: String,
-        /// Where the authorities are
+        /// Directory created by `rollcall tls init`
         #[arg(long, value_name = "DIR", default_value = "tls")]
         folder: PathBuf,
     },
@@ -294,20 +326,20 @@ pub enum TlsOrder {
 /// What becomes of the other data centers.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum CenterOrder {
-    /// Show the services of one more, or of one that is known from other servers on
+    /// Add a remote data center, or replace its addresses
     Add {
-        /// What clients are told that it is called
+        /// Name of the data center, as subscribers see it
         name: String,
-        /// Some of its nodes, which tell who takes clients there; without `http://` they are the servers that do
+        /// Some nodes of that data center
         #[arg(value_name = "http://HOST[:PORT],…")]
         servers: String,
         /// Through which node
         #[command(flatten)]
         door: DoorArgs,
     },
-    /// Show those of one no more
+    /// Remove a remote data center
     Remove {
-        /// Its name
+        /// Name of the data center
         name: String,
         /// Through which node
         #[command(flatten)]
@@ -318,35 +350,35 @@ pub enum CenterOrder {
 /// What becomes of the meta nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum MetaOrder {
-    /// Have a node run meta from here on
+    /// Make a running node a meta member
     Add {
-        /// Its name, id or address, as `status` shows them
+        /// Name, id or address of the node, as shown by `rollcall status`
         node: String,
         /// Through which node
         #[command(flatten)]
         door: DoorArgs,
     },
-    /// Have a node run meta no more; one that is gone for good is named by its id
+    /// Remove a node from the meta members
     Remove {
-        /// Its name, id or address, as `status` shows them
+        /// Name, id or address of the node; use the id if the node is down
         node: String,
         /// Through which node
         #[command(flatten)]
         door: DoorArgs,
     },
-    /// Have one node run meta in the place of another
+    /// Add one meta member, then remove another
     Replace {
-        /// Who runs meta now, or did
+        /// Name, id or address of the member to remove
         old: String,
-        /// Who shall
+        /// Name, id or address of the node to add
         new: String,
         /// Through which node
         #[command(flatten)]
         door: DoorArgs,
     },
-    /// Go on from one meta node after most of them are lost for good. The others can never come back as what they were
+    /// Rebuild the cluster from one meta node after the majority is lost for good
     Recover {
-        /// Do it, instead of telling what would be lost
+        /// Carry out the recovery; without this flag nothing is changed
         #[arg(long)]
         yes: bool,
         /// The node to go on from: the one that has written most
@@ -361,13 +393,13 @@ const CLIENTS: &str = "127.0.0.1:9603";
 /// Which service is meant.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct ServiceName {
-    /// Name of the service, as its clients have it: com.example.Echo
+    /// Service name (dataId), such as com.example.Echo
     #[arg(value_name = "SERVICE")]
     pub service: String,
-    /// Its group [default: DEFAULT_GROUP]
+    /// Service group [default: DEFAULT_GROUP]
     #[arg(long, default_value = "", hide_default_value = true)]
     pub group: String,
-    /// Its instance id [default: DEFAULT_INSTANCE_ID]
+    /// Instance id (tenant) of the service [default: DEFAULT_INSTANCE_ID]
     #[arg(long, default_value = "", hide_default_value = true)]
     pub instance_id: String,
 }
@@ -375,8 +407,7 @@ pub struct ServiceName {
 /// Which node tells of services and clients.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct SessionArgs {
-    /// HTTP port of a node's session, with https:// before it where it speaks TLS. Where reading needs a right, it is that of the configuration:
-    /// --config, or ROLLCALL__ADMIN__TOKEN
+    /// Session HTTP port of the node; prefix with https:// for TLS
     #[arg(long, value_name = "ADDR", default_value = CLIENTS)]
     pub http: String,
 }
@@ -387,8 +418,7 @@ pub struct ServiceArgs {
     /// Which
     #[command(flatten)]
     pub name: ServiceName,
-    /// HTTP port of any node for clients, with https:// before it where it speaks TLS. A certificate is that of the configuration (--config), a key
-    /// goes into ROLLCALL__ADMIN__TOKEN as NAME:SECRET
+    /// Session or Nacos HTTP port of any node; prefix with https:// for TLS
     #[arg(long, value_name = "ADDR", default_value = CLIENTS)]
     pub http: String,
 }
@@ -396,8 +426,7 @@ pub struct ServiceArgs {
 /// Through which node operators speak to a cluster.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct DoorArgs {
-    /// Any HTTP port of any node, with https:// before it where it speaks TLS. Where it wants a token or a certificate, those are of the
-    /// configuration: --config, or ROLLCALL__ADMIN__TOKEN
+    /// Session, meta or data HTTP port of any node; prefix with https:// for TLS
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:9615")]
     pub http: String,
 }
@@ -405,266 +434,8 @@ pub struct DoorArgs {
 /// What slots shall do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Moves {
-    /// Stay
+    /// Keep slots on their current nodes
     Pause,
-    /// Go on
+    /// Move slots until the nodes are balanced
     Resume,
-}
-
-/// Flags that set a key, and the one that names the file.
-#[derive(Args, Clone, Debug, Default)]
-pub struct Flags {
-    /// Configuration file, TOML [default: none]
-    #[arg(long, global = true, value_name = "FILE", env = "ROLLCALL_CONFIG")]
-    pub config: Option<PathBuf>,
-    /// Data-plane cores, a number or `all` [default: all] [env: ROLLCALL__NODE__CORES]
-    #[arg(long, global = true, value_name = "N")]
-    cores: Option<String>,
-    /// How bytes reach the cores: auto, ring or plain [default: auto] [env: ROLLCALL__NODE__TRANSPORT]
-    #[arg(long, global = true, value_name = "KIND")]
-    transport: Option<String>,
-    /// I/O runtime: auto, io_uring or epoll; auto falls back to epoll [default: auto] [env: ROLLCALL__NODE__RUNTIME]
-    #[arg(long, global = true, value_name = "KIND")]
-    runtime: Option<String>,
-    /// Address of the clients' Bolt connections, port 0 lets the system choose [default: localhost:9600]
-    /// [env: ROLLCALL__SESSION__LISTEN]
-    #[arg(long, global = true, value_name = "ADDR")]
-    listen: Option<String>,
-    /// Address of the session's HTTP [default: localhost:9603] [env: ROLLCALL__SESSION__HTTP]
-    #[arg(long, global = true, value_name = "ADDR")]
-    session_http: Option<String>,
-    /// Address of meta's HTTP [default: localhost:9615] [env: ROLLCALL__META__HTTP]
-    #[arg(long, global = true, value_name = "ADDR")]
-    meta_http: Option<String>,
-    /// Address of data's HTTP [default: localhost:9622] [env: ROLLCALL__DATA__HTTP]
-    #[arg(long, global = true, value_name = "ADDR")]
-    data_http: Option<String>,
-    /// Host, or host and port, under which clients reach this node [default: the address they ask on]
-    /// [env: ROLLCALL__NODE__ADVERTISE]
-    #[arg(long, global = true, value_name = "HOST[:PORT]")]
-    advertise: Option<String>,
-    /// The one address of all ports that are not told another [default: none] [env: ROLLCALL__NODE__BIND]
-    #[arg(long, global = true, value_name = "IP")]
-    bind: Option<String>,
-    /// Name of the cluster, the same on all nodes [default: none] [env: ROLLCALL__CLUSTER__NAME]
-    #[arg(long, global = true, value_name = "NAME")]
-    cluster: Option<String>,
-    /// File with the secret that all nodes of the cluster share [default: none] [env: ROLLCALL__CLUSTER__SECRET_FILE]
-    #[arg(long, global = true, value_name = "FILE")]
-    cluster_secret_file: Option<String>,
-    /// The nodes that run meta, this one among them if it does, the same list on all nodes; without it a node is alone
-    /// [default: none] [env: ROLLCALL__CLUSTER__META]
-    #[arg(long, global = true, value_name = "HOST[:PORT],…")]
-    meta: Option<String>,
-    /// Address of the links between nodes [default: localhost:9614] [env: ROLLCALL__CLUSTER__LISTEN]
-    #[arg(long, global = true, value_name = "ADDR")]
-    cluster_listen: Option<String>,
-    /// Host, or host and port, under which other nodes reach this one [default: the address it listens on]
-    /// [env: ROLLCALL__CLUSTER__ADVERTISE]
-    #[arg(long, global = true, value_name = "HOST[:PORT]")]
-    cluster_advertise: Option<String>,
-    /// On how many nodes each service is kept [default: 3] [env: ROLLCALL__CLUSTER__COPIES]
-    #[arg(long, global = true, value_name = "N")]
-    copies: Option<String>,
-    /// What this node is called [default: the name of its host] [env: ROLLCALL__NODE__NAME]
-    #[arg(long, global = true, value_name = "NAME")]
-    node_name: Option<String>,
-    /// Ports that take whoever reaches them from elsewhere: bolt, nacos, http, links [default: none] [env: ROLLCALL__ACCESS__OPEN]
-    #[arg(long, global = true, value_name = "PORT,…")]
-    open: Option<String>,
-    /// What this node does in a cluster [default: session,data,meta] [env: ROLLCALL__NODE__ROLES]
-    #[arg(long, global = true, value_name = "ROLE,…")]
-    roles: Option<String>,
-    /// Name of this node's data center [default: DefaultDataCenter] [env: ROLLCALL__NODE__DATA_CENTER]
-    #[arg(long, global = true, value_name = "NAME")]
-    data_center: Option<String>,
-    /// Zone of this node [default: DEFAULT_ZONE] [env: ROLLCALL__NODE__ZONE]
-    #[arg(long, global = true, value_name = "NAME")]
-    zone: Option<String>,
-    /// Folder of what this node keeps on disk [default: rollcall.data] [env: ROLLCALL__NODE__DATA_DIR]
-    #[arg(long, global = true, value_name = "DIR")]
-    data_dir: Option<String>,
-    /// Milliseconds over which a stopping node hands its clients over [default: 5000] [env: ROLLCALL__SESSION__DRAIN_MS]
-    #[arg(long, global = true, value_name = "MS")]
-    drain_ms: Option<String>,
-    /// Log level, or levels by module such as info,rollcall=debug [default: info] [env: ROLLCALL__LOG__FILTER]
-    #[arg(long, global = true, value_name = "FILTER")]
-    log: Option<String>,
-    /// Log lines for people (human), for machines (json), or by whether it is a terminal (auto) [default: auto]
-    /// [env: ROLLCALL__LOG__FORMAT]
-    #[arg(long, global = true, value_name = "FORMAT")]
-    log_format: Option<String>,
-}
-
-impl Flags {
-    /// That file, and nothing else that is set.
-    pub fn of_file(config: Option<PathBuf>) -> Self {
-        Self {
-            config,
-            ..Self::default()
-        }
-    }
-
-    /// The keys that the flags set.
-    pub fn values(self) -> Vec<FlagValue> {
-        let flags = [
-            ("--cores", "node", "cores", self.cores),
-            ("--transport", "node", "transport", self.transport),
-            ("--runtime", "node", "runtime", self.runtime),
-            ("--listen", "session", "listen", self.listen),
-            ("--session-http", "session", "http", self.session_http),
-            ("--meta-http", "meta", "http", self.meta_http),
-            ("--data-http", "data", "http", self.data_http),
-            ("--advertise", "node", "advertise", self.advertise),
-            ("--bind", "node", "bind", self.bind),
-            ("--cluster", "cluster", "name", self.cluster),
-            (
-                "--cluster-secret-file",
-                "cluster",
-                "secret_file",
-                self.cluster_secret_file,
-            ),
-            ("--meta", "cluster", "meta", self.meta),
-            ("--cluster-listen", "cluster", "listen", self.cluster_listen),
-            (
-                "--cluster-advertise",
-                "cluster",
-                "advertise",
-                self.cluster_advertise,
-            ),
-            ("--copies", "cluster", "copies", self.copies),
-            ("--node-name", "node", "name", self.node_name),
-            ("--open", "access", "open", self.open),
-            ("--roles", "node", "roles", self.roles),
-            ("--data-center", "node", "data_center", self.data_center),
-            ("--zone", "node", "zone", self.zone),
-            ("--data-dir", "node", "data_dir", self.data_dir),
-            ("--drain-ms", "session", "drain_ms", self.drain_ms),
-            ("--log", "log", "filter", self.log),
-            ("--log-format", "log", "format", self.log_format),
-        ];
-        let said = |(flag, section, key, value): (_, _, _, Option<String>)| {
-            value.map(|value| FlagValue {
-                flag,
-                section,
-                key,
-                value,
-            })
-        };
-        flags.into_iter().filter_map(said).collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::config::{Config, environment_variable};
-    use clap::CommandFactory;
-
-    #[test]
-    fn serve_is_the_default_and_flags_stand_before_or_after_a_command() {
-        let plain = LowArgs::parse_from(["rollcall", "--cores", "2"]);
-        let before = LowArgs::parse_from(["rollcall", "--cores", "2", "check-config"]);
-        let after = LowArgs::parse_from(["rollcall", "check-config", "--cores", "2"]);
-
-        assert_eq!(plain.command.unwrap_or_default(), Command::Serve);
-        assert_eq!(before.command, after.command);
-        assert_eq!(before.flags.values(), after.flags.values());
-    }
-
-    #[test]
-    fn the_help_of_every_flag_tells_its_variable_and_its_default() {
-        let command = LowArgs::command();
-        let defaults: toml::Table = Config::default()
-            .to_string()
-            .parse()
-            .expect("the effective configuration is TOML");
-
-        for flag in every_flag_said() {
-            let id = flag.flag.trim_start_matches("--").replace('-', "_");
-            let argument = command
-                .get_arguments()
-                .find(|argument| argument.get_id() == &id)
-                .expect("a flag clap knows");
-            let help = argument.get_help().expect("a flag with help").to_string();
-            let variable = environment_variable(flag.section, flag.key);
-            let unset = match flag.flag {
-                "--advertise" => "the address they ask on",
-                "--cluster-advertise" => "the address it listens on",
-                "--node-name" => "the name of its host",
-                _ => "none",
-            };
-            let default = match defaults[flag.section].get(flag.key) {
-                None => unset.to_owned(),
-                Some(toml::Value::Array(all)) if all.is_empty() => unset.to_owned(),
-                Some(toml::Value::String(text)) => text.clone(),
-                Some(value) => value.to_string(),
-            };
-            assert!(
-                help.contains(&format!("[env: {variable}]")),
-                "{}: {help}",
-                flag.flag
-            );
-            assert!(
-                help.contains(&format!("[default: {default}]")),
-                "{}: {help}",
-                flag.flag
-            );
-        }
-    }
-
-    #[test]
-    fn every_flag_sets_a_key_that_exists() {
-        let secret = tempfile::NamedTempFile::new().expect("a temporary file");
-        std::fs::write(secret.path(), "correct-horse-battery").expect("a file of ours");
-        let secret = secret.path().to_str().expect("a plain path");
-        let valid = |flag: &FlagValue| match flag.key {
-            "cores" | "drain_ms" | "copies" => "1",
-            "bind" => "127.0.0.2",
-            "roles" => "meta,session",
-            "open" => "bolt",
-            "secret_file" => secret,
-            "meta" => "127.0.0.2",
-            "transport" => "plain",
-            "runtime" => "epoll",
-            "filter" => "debug",
-            "format" => "json",
-            "listen" if flag.section == "cluster" => "127.0.0.2:9614",
-            "listen" | "http" => "127.0.0.1:0",
-            _ => "some-name",
-        };
-        let flags = every_flag_said().into_iter().map(|flag| FlagValue {
-            value: valid(&flag).to_owned(),
-            ..flag
-        });
-
-        let config = Config::load(None, [], flags).expect("all flags are keys");
-
-        let default = Config::default();
-        assert_ne!(config.node, default.node);
-        assert_ne!(config.session, default.session);
-        assert_ne!(config.cluster, default.cluster);
-        assert_ne!(config.log, default.log);
-    }
-
-    fn every_flag_said() -> Vec<FlagValue> {
-        let command = LowArgs::command();
-        let takes_value = |id: &str| !matches!(id, "config" | "help" | "version");
-        let flags = command
-            .get_arguments()
-            .filter(|argument| takes_value(argument.get_id().as_str()));
-        let words = flags.flat_map(|flag| {
-            [
-                format!("--{}", flag.get_long().expect("flags are long")),
-                "x".to_owned(),
-            ]
-        });
-        let line: Vec<_> = std::iter::once("rollcall".to_owned())
-            .chain(words)
-            .collect();
-        let count = line.len() / 2;
-        let values = LowArgs::parse_from(line).flags.values();
-        assert_eq!(values.len(), count, "a flag is missing in Flags::values");
-        values
-    }
 }

@@ -29,9 +29,9 @@ const BEHIND: Duration = Duration::DAY;
 /// Whom a certificate is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Holder {
-    /// Who publishes and subscribes
+    /// A client that publishes and subscribes
     Client,
-    /// Who gives orders
+    /// An operator with full admin access
     Operator,
     /// A node of the cluster
     Node,

@@ -11,13 +11,13 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use clap::{Command, CommandFactory};
+use clap::Command;
 use clap_complete::Shell;
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate, complete};
 use clap_complete::env::{Elvish, EnvCompleter, Fish, Powershell, Zsh};
 use serde_json::Value;
 
-use crate::args::LowArgs;
+use crate::args::help;
 use crate::config::Config;
 use crate::door::Door;
 use crate::status::{self, StatusError};
@@ -136,7 +136,7 @@ fn taught(
         group: value_of(words, "--group").unwrap_or_default(),
         config: Arc::new(move || load(config.clone())),
     };
-    teach(LowArgs::command(), "", &question)
+    teach(help::command(), "", &question)
 }
 
 fn teach(command: Command, parent: &str, question: &Question) -> Command {

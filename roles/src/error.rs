@@ -1,6 +1,7 @@
 //! Why the program ends, and the code it ends with.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use crate::certificates::CertificateError;
@@ -35,6 +36,8 @@ impl From<Exit> for ExitCode {
 pub enum Error {
     /// The command line is wrong.
     Usage(clap::Error),
+    /// A command group was given without a subcommand; this is its help.
+    NoSubcommand(String),
     /// The configuration is wrong.
     Config(ConfigErrors),
     /// The host lacks something.
@@ -53,6 +56,8 @@ pub enum Error {
     Unwell(Vec<String>),
     /// No certificate was made.
     Certificate(CertificateError),
+    /// A file or directory named on the command line cannot be written.
+    File(PathBuf, std::io::Error),
     /// Standard output cannot be written.
     Output(std::io::Error),
 }
@@ -61,7 +66,11 @@ impl Error {
     /// The code to end with.
     pub fn exit(&self) -> Exit {
         match self {
-            Self::Usage(_) | Self::Config(_) | Self::Certificate(_) => Exit::Usage,
+            Self::Usage(_)
+            | Self::NoSubcommand(_)
+            | Self::Config(_)
+            | Self::Certificate(_)
+            | Self::File(..) => Exit::Usage,
             Self::Host(_) | Self::Log(_) => Exit::Unavailable,
             Self::Journal(JournalError::Nothing(_)) => Exit::Usage,
             Self::Journal(_) => Exit::Unavailable,
@@ -77,6 +86,8 @@ impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Usage(error) => f.write_str(&usage_line(error)),
+            Self::NoSubcommand(help) => f.write_str(help),
+            Self::File(path, error) => write!(f, "cannot write {}: {error}", path.display()),
             Self::Config(errors) => errors.fmt(f),
             Self::Host(error) => error.fmt(f),
             Self::Start(error) => error.fmt(f),
@@ -141,7 +152,11 @@ fn usage_line(error: &clap::Error) -> String {
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     let told = lines
         .filter(|line| !line.starts_with("Usage:") && !line.starts_with("For more information"));
-    let line = told.collect::<Vec<_>>().join("; ");
+    let line = told.collect::<Vec<_>>().join("; ").replace(":; ", ": ");
     let line = line.strip_prefix("error: ").unwrap_or(&line).to_owned();
-    format!("{line}; see rollcall --help")
+    let usage = text.lines().find_map(|line| line.strip_prefix("Usage: "));
+    let words = usage.unwrap_or_default().split(' ').skip(1);
+    let path = words.take_while(|word| word.starts_with(char::is_alphabetic));
+    let command: Vec<_> = std::iter::once("rollcall").chain(path).collect();
+    format!("{line}; see `{} --help`", command.join(" "))
 }

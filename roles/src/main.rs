@@ -5,10 +5,9 @@ use std::io::{ErrorKind, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{CommandFactory, Parser};
 use rollcall::args::{
     AccessOrder, CenterOrder, ClientOrder, Command, DoorArgs, Flags, LowArgs, MetaOrder, Moves,
-    ServiceArgs, TlsOrder,
+    ServiceArgs, TlsOrder, manual,
 };
 use rollcall::certificates::{Folder, Holder};
 use rollcall::config::Config;
@@ -30,6 +29,11 @@ fn main() -> ExitCode {
             log::finish();
             ExitCode::SUCCESS
         }
+        Err(error @ Error::NoSubcommand(_)) => {
+            // Help is printed as it is, without the prefix of an error line.
+            let _ = write!(std::io::stderr(), "{error}");
+            error.exit().into()
+        }
         Err(error) => {
             complain(&error.to_string());
             error.exit().into()
@@ -44,8 +48,10 @@ fn run() -> Result<(), Error> {
         let told = completion::answer(shell, std::env::args_os(), load);
         return print(&told.map_err(Error::Output)?);
     }
-    let args = match LowArgs::try_parse() {
-        Err(asked) if !asked.use_stderr() => return print(&asked.render().to_string()),
+    let args = match LowArgs::from_words(std::env::args_os()) {
+        Err(Error::Usage(asked)) if !asked.use_stderr() => {
+            return print(&asked.render().to_string());
+        }
         parsed => parsed?,
     };
     match args.command.unwrap_or_default() {
@@ -93,7 +99,10 @@ fn run() -> Result<(), Error> {
         Command::Client(order) => serve_shell(args.flags, order),
         Command::Demo { nodes } => demo::show(load(args.flags)?.node.bind, nodes, print),
         Command::Completions { shell } => print(&completion::script(shell).map_err(Error::Output)?),
-        Command::Man => print(&manual()?),
+        Command::Man { out_dir: None } => print(&manual::main_page()?),
+        Command::Man {
+            out_dir: Some(directory),
+        } => manual::write_pages(&directory),
     }
 }
 
@@ -118,14 +127,6 @@ fn show_status(door: &Door, json: bool, patience: Option<Duration>) -> Result<()
         faults if faults.is_empty() => Ok(()),
         faults => Err(Error::Unwell(faults)),
     }
-}
-
-/// The page for `man`.
-fn manual() -> Result<String, Error> {
-    let mut page = Vec::new();
-    let manual = clap_mangen::Man::new(LowArgs::command());
-    manual.render(&mut page).map_err(Error::Output)?;
-    Ok(String::from_utf8_lossy(&page).into_owned())
 }
 
 fn serve_shell(flags: Flags, order: ClientOrder) -> Result<(), Error> {

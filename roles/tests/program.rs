@@ -1,5 +1,10 @@
 //! The binary as a shell sees it: exit codes, one line per fault, what its commands print.
 
+#[path = "program/help.rs"]
+mod help;
+#[path = "program/reference.rs"]
+mod reference;
+
 use std::process::{Command, Output, Stdio};
 
 use rollcall_core::data::journal::manifest::Current;
