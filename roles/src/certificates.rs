@@ -77,7 +77,7 @@ impl fmt::Display for CertificateError {
             Self::File(path, error) => write!(f, "{}: {error}", path.display()),
             Self::Exists(path) => write!(
                 f,
-                "{} is there already, and others rely on it: `rollcall tls sign` makes more certificates; --folder names another place",
+                "{} already exists; use `rollcall tls sign` to issue more certificates, or --folder to choose another directory",
                 path.display()
             ),
             Self::Unfit(why) => f.write_str(why),
@@ -89,7 +89,9 @@ impl std::error::Error for CertificateError {}
 
 impl From<rcgen::Error> for CertificateError {
     fn from(error: rcgen::Error) -> Self {
-        Self::Unfit(error.to_string())
+        Self::Unfit(format!(
+            "cannot create the certificate: {error}; check the names, and the authority's files in --folder"
+        ))
     }
 }
 
@@ -124,7 +126,7 @@ impl Folder {
         self.sign("client", Holder::Client, &[])?;
         let path = |name: &str, end| self.file(name, end).display().to_string();
         let told = format!(
-            "# What operators ask a node with: rollcall status --config {} --http https://{}:9615\n\
+            "# TLS settings for operators. Usage: rollcall status --config {} --http https://{}:9615\n\
              [tls]\ncertificate = {:?}\nkey = {:?}\nauthority = {:?}\n",
             path("operator", "toml"),
             hosts.first().map_or("HOST", String::as_str),
@@ -135,10 +137,11 @@ impl Folder {
         let file = self.file("operator", "toml");
         fs::write(&file, told).map_err(|error| CertificateError::File(file, error))?;
         Ok(format!(
-            "For every node, with the files beside it:\n\n\
+            "Copy these files to every node, and add this to its configuration:\n\n\
              [tls]\ncertificate = {:?}\nkey = {:?}\nauthority = {:?}\nclient_authority = {:?}\n\n\
-             For operators: {}. For clients: {} and {}, and {} to know the nodes by.\n\
-             Keep {} and {} where no node is: who has them lets anybody in.\n",
+             Operators: pass --config {} to rollcall commands.\n\
+             Clients: use the certificate {} with the key {}, and trust {}.\n\
+             Keep {} and {} secret and off the nodes: they can sign any certificate.\n",
             path("node", "pem"),
             path("node", "key"),
             path(NODES, "pem"),
@@ -160,7 +163,9 @@ impl Folder {
         hosts: &[String],
     ) -> Result<String, CertificateError> {
         if name.is_empty() || name.contains(['/', '\0']) || name.starts_with('.') {
-            let why = format!("{name:?} is to be the name of a file, and cannot be");
+            let why = format!(
+                "invalid certificate name {name:?}: it must be a file name that does not start with a dot"
+            );
             return Err(CertificateError::Unfit(why));
         }
         if [NODES, CLIENTS].contains(&name) {
@@ -171,7 +176,8 @@ impl Folder {
         let cluster = self.cluster(holder.authority())?;
         let names = match (holder, hosts) {
             (Holder::Node, []) => {
-                let why = "clients know a node by its hosts: name them with --hosts";
+                let why =
+                    "a node certificate needs --hosts: the host names and IP addresses of the node";
                 return Err(CertificateError::Unfit(why.to_owned()));
             }
             (Holder::Node, hosts) => {
@@ -194,7 +200,11 @@ impl Folder {
         }
         self.write(name, &params.signed_by(&key, &issuer)?.pem(), &key)?;
         let [certificate, key] = ["pem", "key"].map(|end| self.file(name, end));
-        Ok(format!("{} and {}\n", certificate.display(), key.display()))
+        Ok(format!(
+            "Wrote {} and {}\n",
+            certificate.display(),
+            key.display()
+        ))
     }
 
     /// Has nodes refuse the client or operator of that name from the next reading of the authority's file on.
@@ -239,7 +249,7 @@ impl Folder {
         replace(&file, 0o644, &text)
             .map_err(|error| CertificateError::File(file.clone(), error))?;
         Ok(format!(
-            "{name} is revoked: give {} to every node\n",
+            "Revoked {name}. Copy {} to every node.\n",
             file.display()
         ))
     }

@@ -90,7 +90,7 @@ pub fn show(
             "--bind {first} leaves no room for {nodes} consecutive addresses; use a lower one"
         ))
     })?;
-    tell(&format!("starting {} …\n", count(addresses.len(), "node")))?;
+    tell(&format!("Starting {} …\n", count(addresses.len(), "node")))?;
     let mut demo = Demo::start(&addresses)?;
     demo.consume(&happens)?;
     tell(&what_to_try(&addresses))?;
@@ -112,8 +112,13 @@ impl Demo {
                 if has_ended || Instant::now() > until {
                     let log = fs::read_to_string(log_of(*address, folder.path()));
                     let last = log.unwrap_or_default();
-                    let last = last.lines().last().unwrap_or("it does not serve");
-                    return Err(StatusError::Refused(format!("node at {address}: {last}")));
+                    let last = last
+                        .lines()
+                        .last()
+                        .unwrap_or("it did not become ready in time");
+                    return Err(StatusError::Refused(format!(
+                        "the demo node at {address} failed to start: {last}"
+                    )));
                 }
                 thread::sleep(Duration::from_millis(50));
             }
@@ -159,7 +164,7 @@ impl Demo {
                 let left = until.saturating_duration_since(Instant::now());
                 match events.recv_timeout(left) {
                     Ok(Event::Seen(service, what)) => {
-                        tell(&line(service, &format!("  consumers see  {what}")))?;
+                        tell(&line(service, &format!("  subscribers receive  {what}")))?;
                     }
                     Ok(Event::Stop) | Err(RecvTimeoutError::Disconnected) => return Ok(()),
                     Err(RecvTimeoutError::Timeout) => break,
@@ -181,13 +186,13 @@ impl Demo {
                     command.stdout(Stdio::null()).stderr(Stdio::null());
                 };
                 self.providers[number] = Some(Process::start(&words, silent)?);
-                "comes"
+                "registers"
             }
             Some(mut running) if step.is_multiple_of(2) => {
                 running.0.kill().map_err(failed)?;
-                "crashes: it is missed in 10 s"
+                "crashes; its lease expires within 10 s"
             }
-            Some(_running) => "goes",
+            Some(_running) => "deregisters",
         };
         Ok(line(service, &format!("{provider} {did}")))
     }
@@ -218,11 +223,13 @@ fn what_to_try(addresses: &[Ipv4Addr]) -> String {
     let (first, last, service) = (addresses[0], addresses[addresses.len() - 1], SERVICES[0]);
     format!(
         "
-A registry of {} is at work, with {PROVIDERS} providers that come, go and crash. Ctrl-C ends all of it. Meanwhile, in a browser:
+The demo runs {} and {PROVIDERS} providers that start, stop and crash. Press Ctrl-C to stop it.
+
+Open the console in a browser:
 
     http://{first}:9603/console
 
-and in another shell:
+Try these commands in another shell:
 
     rollcall subscribe {service} --http {last}:8848
     curl {last}:8848/v1/services/{service}
@@ -230,7 +237,7 @@ and in another shell:
     dig @{first} -p 9653 {service}.rollcall SRV
     rollcall status --http {first}:9615
 
-A client of SOFARegistry connects to {first}:9603, one of Nacos to {first}:8848.
+Point SOFARegistry clients at {first}:9603 and Nacos clients at {first}:8848.
 
 ",
         count(addresses.len(), "node")
@@ -249,5 +256,5 @@ fn line(service: &str, what: &str) -> String {
 }
 
 fn failed(error: std::io::Error) -> StatusError {
-    StatusError::Refused(error.to_string())
+    StatusError::Refused(format!("cannot run the demo: {error}"))
 }

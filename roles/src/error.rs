@@ -91,13 +91,15 @@ impl fmt::Display for Error {
             Self::Config(errors) => errors.fmt(f),
             Self::Host(error) => error.fmt(f),
             Self::Start(error) => error.fmt(f),
-            Self::Log(error) => write!(f, "no thread for the log: {error}"),
+            Self::Log(error) => write!(f, "cannot start the log thread: {error}"),
             Self::Journal(error) => error.fmt(f),
-            Self::Damaged(places) => write!(f, "the journal is damaged; places: {places}"),
+            Self::Damaged(places) => {
+                write!(f, "journal verification failed; damaged regions: {places}")
+            }
             Self::Status(error) => error.fmt(f),
             Self::Unwell(faults) => f.write_str(&faults.join("\n")),
             Self::Certificate(error) => error.fmt(f),
-            Self::Output(error) => write!(f, "standard output: {error}"),
+            Self::Output(error) => write!(f, "cannot write to standard output: {error}"),
         }
     }
 }

@@ -134,7 +134,7 @@ fn current(path: &Path, faults: &mut Vec<Fault>) -> Result<Current, JournalError
     faults.push(Fault {
         path: file,
         place: None,
-        why: format!("{damaged}; read as if era {era} were current"),
+        why: format!("{damaged}; assuming that generation {era} is current"),
     });
     Ok(Current {
         era,
@@ -207,7 +207,7 @@ impl<'a> Reading<'a> {
     fn read(&mut self, folder: &Folder, manifest: &[u8]) -> Result<(), JournalError> {
         let files = folder.list()?;
         if files.contains(&File::Gap) {
-            let why = "the disk failed: something may have been shown that is in no segment";
+            let why = "the disk failed: changes may have been pushed that are in no segment";
             self.fault(File::Gap, None, why.to_owned());
         }
         let segments = files.into_iter().filter_map(|file| match file {
@@ -228,7 +228,7 @@ impl<'a> Reading<'a> {
                 self.fault(
                     File::Manifest,
                     None,
-                    format!("{error}; all segments are read"),
+                    format!("{error}; reading all segments"),
                 );
                 return there
                     .into_iter()
@@ -387,15 +387,15 @@ impl fmt::Display for JournalError {
         match self {
             Self::Nothing(path) => write!(
                 f,
-                "{}: no journal is there: give the data directory of a node",
+                "{}: no journal found; give the data directory of a node",
                 path.display()
             ),
-            Self::Unreadable(path, error) => write!(f, "{}: {error}", path.display()),
+            Self::Unreadable(path, error) => write!(f, "cannot read {}: {error}", path.display()),
             Self::Disk(error) => error.fmt(f),
             Self::Newer(path, error) => write!(f, "{}: {error}", path.display()),
             Self::Changing(path) => write!(
                 f,
-                "{}: changed each of {READS_MAX} times while it was read: try again when the node is less busy",
+                "{}: the journal changed during each of {READS_MAX} reads; retry when the node is less busy",
                 path.display()
             ),
         }

@@ -82,9 +82,9 @@ impl Registrations {
         &'a self,
         first: impl Fn(&Registration) -> String + 'a,
     ) -> impl Iterator<Item = [String; 5]> + 'a {
-        let publishers = self.publishers.iter().map(|it| ("publishes", it));
-        let subscribers = self.subscribers.iter().map(|it| ("subscribes", it));
-        let watchers = self.watchers.iter().map(|it| ("is configured", it));
+        let publishers = self.publishers.iter().map(|it| ("publisher", it));
+        let subscribers = self.subscribers.iter().map(|it| ("subscriber", it));
+        let watchers = self.watchers.iter().map(|it| ("watcher", it));
         let all = publishers.chain(subscribers).chain(watchers);
         all.map(move |(does, it)| {
             let published = it.data_list.iter().map(|text| text.object.as_str());
@@ -116,7 +116,7 @@ impl Door {
         let path = format!("/digest/all/data/query?dataInfoId={}", escaped(&id));
         let there: Registrations = self.told("GET", &path, "")?;
         let rows = there.rows(|it| it.source_address.address_string.clone());
-        Ok(Table::new(["CLIENT", "DOES", "WHAT", "APP", "ZONE"], rows).to_string())
+        Ok(Table::new(["CLIENT", "TYPE", "DATA", "APP", "ZONE"], rows).to_string())
     }
 
     /// All clients of this node.
@@ -141,11 +141,11 @@ impl Door {
         let head = [
             "CLIENT",
             "APP",
-            "SPEAKS",
+            "PROTOCOL",
             "VERSION",
-            "PUBLISHES",
-            "SUBSCRIBES",
-            "CONFIGURED",
+            "PUBLISHERS",
+            "SUBSCRIBERS",
+            "WATCHERS",
         ];
         Ok(Table::new(head, rows).to_string())
     }
@@ -161,7 +161,8 @@ impl Door {
         };
         let meant: Vec<_> = all.into_iter().filter(is_meant).collect();
         if meant.is_empty() {
-            let why = format!("nobody is connected to this node from {address}");
+            let why =
+                format!("no client at {address} is connected to this node; see `rollcall clients`");
             return Err(StatusError::Refused(why));
         }
         let mut text = String::new();
@@ -169,7 +170,7 @@ impl Door {
             let asked = serde_json::json!([client]).to_string();
             let there: Registrations = self.told("POST", "/digest/all/connect/query", &asked)?;
             let rows = there.rows(|it| format!("{} ({})", it.data_id, it.group));
-            let table = Table::new(["SERVICE", "DOES", "WHAT", "APP", "ZONE"], rows);
+            let table = Table::new(["SERVICE", "TYPE", "DATA", "APP", "ZONE"], rows);
             let _ = write!(text, "{}\n{table}", printable(&client));
         }
         Ok(text)

@@ -89,10 +89,12 @@ fn run() -> Result<(), Error> {
             print(&format!("{backup}\n"))
         }
         Command::Restore { file, door } => {
-            let unread = |error| StatusError::Refused(format!("{}: {error}", file.display()));
+            let unread =
+                |error| StatusError::Refused(format!("cannot read {}: {error}", file.display()));
             let backup = std::fs::read_to_string(&file).map_err(unread)?;
             let done = open(args.flags, door)?.restore(&backup)?;
-            print(&format!("{done} settings are as they were\n"))
+            let plural = if done == 1 { "" } else { "s" };
+            print(&format!("Restored {done} setting{plural}\n"))
         }
         Command::Tls { order } => print(&certify(order)?),
         Command::Access { order } => print(&change_access(args.flags, order)?),

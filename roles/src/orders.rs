@@ -65,9 +65,7 @@ impl Door {
             told = left;
             thread::sleep(LOOK_EVERY);
         }
-        tell(&format!(
-            "{node} keeps nothing any more: it can be stopped for good"
-        ))
+        tell(&format!("{node} is drained and can be stopped permanently"))
     }
 
     /// The status of the cluster once that is at rest, or as it is when patience ends. Tells what is waited for, whenever that changes; a node
@@ -184,9 +182,9 @@ impl Door {
             unsure,
         } = self.data(resumed)?;
         Ok(format!(
-            "The cluster goes on from place {place}, in generation {generation}. Whatever operators set after that is lost.\n\
-             Of the last {unsure} places it was not known whether a majority had them; they count.\n\
-             Start the other meta nodes with empty data directories: they join.\n"
+            "Recovered the cluster from Raft log index {place}, in generation {generation}. Later changes are lost.\n\
+             The last {unsure} entries were not known to be committed; they were kept.\n\
+             Start the other meta nodes with empty data directories so that they rejoin.\n"
         ))
     }
 

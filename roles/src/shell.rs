@@ -168,7 +168,7 @@ impl Renewals {
         match &failure {
             _ if failure == self.reported => {}
             Some(why) => say(&format!("cannot renew the registration: {why} (retrying)")),
-            None => say("the registration is renewed again"),
+            None => say("renewed the registration"),
         }
         self.reported = failure;
         if let Some(refusal) = outcome.err().filter(|error| !error.is_transient()) {
@@ -189,7 +189,9 @@ fn path(service: &ServiceArgs, behind: &str, more: &str) -> String {
 /// Starts a command, and has its end told.
 fn run(command: &str, tell: SyncSender<End>) -> Result<Pid, StatusError> {
     let child = Command::new("sh").args(["-c", command]).spawn();
-    let mut child: Child = child.map_err(failed)?;
+    let mut child: Child = child.map_err(|error| {
+        StatusError::Refused(format!("cannot run the --while command with sh: {error}"))
+    })?;
     let pid = Pid::from_child(&child);
     thread::spawn(move || drop(tell.send(End::Command(child.wait()))));
     Ok(pid)

@@ -110,7 +110,7 @@ pub(crate) struct Held {
 }
 
 impl Held {
-    fn total(&self) -> u64 {
+    pub(crate) fn total(&self) -> u64 {
         self.owned.saturating_add(self.copied)
     }
 }
@@ -150,6 +150,13 @@ pub(crate) struct Node {
     pub(crate) counts: Option<Counts>,
 }
 
+impl Node {
+    /// Its name and address, as messages show it.
+    pub(crate) fn label(&self) -> String {
+        printable(&format!("{} ({})", self.name, self.address))
+    }
+}
+
 /// What a node serves.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Counts {
@@ -178,14 +185,15 @@ impl Status {
             return faults;
         }
         if !self.in_step {
-            faults.push("the node that was asked is not in step with the cluster".to_owned());
+            faults.push("the queried node is not in sync with the cluster".to_owned());
         }
         let is_listed = |id: &&String| self.nodes.iter().any(|node| node.id == **id);
         let voters = self.raft.iter().flat_map(|raft| &raft.voters);
         let missing = voters.filter(|id| !is_listed(id));
         faults.extend(missing.map(|id| {
             format!(
-                "meta node {id} is gone: start it, or take it out with `rollcall meta remove {id}`"
+                "meta node {} is down: start it, or remove it with `rollcall meta remove {id}`",
+                self.name_of(id)
             )
         }));
         // A node without meta has no links to others of its kind: it knows less, which is no fault.
@@ -193,7 +201,7 @@ impl Status {
             .nodes
             .iter()
             .filter(|node| node.counts.is_none() && self.raft.is_some());
-        faults.extend(silent.map(|node| format!("node {} does not answer", node.name)));
+        faults.extend(silent.map(|node| format!("node {} is not responding", node.label())));
         faults
     }
 
@@ -208,16 +216,16 @@ impl Status {
         };
         if self.cluster.is_some() && self.slots.as_ref().is_none_or(|slots| !slots.are_kept) {
             let bare = self.nodes.iter().filter(is_bare);
-            unrest.extend(bare.map(|node| format!("node {} has no slots yet", node.name)));
+            unrest.extend(bare.map(|node| format!("node {} has no slots yet", node.label())));
         }
         let Some(slots) = &self.slots else {
             return unrest;
         };
         let counts = [
-            (if slots.are_kept { 0 } else { slots.moving }, "moving"),
-            (slots.not_level, "being copied"),
-            (slots.incomplete, "not complete"),
-            (slots.short, "short of copies"),
+            (if slots.are_kept { 0 } else { slots.moving }, "are moving"),
+            (slots.not_level, "have a replica catching up"),
+            (slots.incomplete, "are incomplete"),
+            (slots.short, "are under-replicated"),
         ];
         let some = counts.into_iter().filter(|(count, _)| *count > 0);
         unrest.extend(some.map(|(count, what)| format!("{count} slots {what}")));
@@ -228,11 +236,13 @@ impl Status {
     pub fn of_recovery(&self) -> Result<String, StatusError> {
         let refused = |why: &str| Err(StatusError::Refused(why.to_owned()));
         let Some(raft) = &self.raft else {
-            return refused("this node runs no meta: give the HTTP port of one that does");
+            return refused(
+                "the queried node is not a meta node; use --http to name a surviving meta node",
+            );
         };
         if self.leader.is_some() {
             return refused(
-                "most meta nodes are there: nothing is lost. `rollcall status` says who is gone",
+                "the meta nodes have a majority, so no recovery is needed; `rollcall status` shows which nodes are down",
             );
         }
         let Raft {
@@ -242,10 +252,10 @@ impl Status {
             ..
         } = raft;
         Ok(format!(
-            "This node, one of {} meta nodes, has written up to place {written}, and knows that a majority had up to place {applied}.\n\
-             What operators set after place {written} would be lost. Compare with the other meta nodes that are left, and go on from the one that has most.\n\
-             The others can never come back as what they were: only with empty data directories.\n\
-             Nothing was changed. With --yes the cluster goes on from here.\n",
+            "This node is one of {} meta nodes. Its Raft log ends at index {written}; entries up to index {applied} are known to be committed.\n\
+             Recovery would lose all changes after index {written}. Run this command on each surviving meta node and recover from the one with the highest index.\n\
+             The other meta nodes can then rejoin only with empty data directories.\n\
+             Nothing was changed. Add --yes to recover the cluster from this node.\n",
             voters.len()
         ))
     }
@@ -254,8 +264,8 @@ impl Status {
     pub(crate) fn part_in_raft(&self, node: &Node) -> &'static str {
         let voters = self.raft.iter().flat_map(|raft| &raft.voters);
         match voters.into_iter().any(|id| *id == node.id) {
-            _ if node.leads => "leads",
-            true => "votes",
+            _ if node.leads => "leader",
+            true => "voter",
             false => "-",
         }
     }
@@ -270,13 +280,14 @@ impl Status {
 
 impl fmt::Display for Status {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let leader = self.nodes.iter().find(|node| node.leads);
         match &self.cluster {
-            None => writeln!(f, "a node alone, in no cluster")?,
+            None => writeln!(f, "Standalone node")?,
             Some(name) => {
-                let id = self.id.as_deref().unwrap_or("not founded yet");
-                let known = leader.map_or(self.leader.as_deref().unwrap_or("nobody"), |node| {
-                    &node.name
+                let id = self.id.as_ref();
+                let id = id.map_or("not formed yet".to_owned(), |id| format!("id {id}"));
+                let leader = self.leader.as_ref();
+                let leader = leader.map_or("no leader".to_owned(), |id| {
+                    format!("leader {}", self.name_of(id))
                 });
                 let term = self
                     .raft
@@ -284,7 +295,7 @@ impl fmt::Display for Status {
                     .map_or(String::new(), |raft| format!(", term {}", raft.term));
                 writeln!(
                     f,
-                    "cluster {name} ({id}), epoch {}, leader {known}{term}",
+                    "Cluster {name} ({id}): epoch {}, {leader}{term}",
                     self.epoch
                 )?;
             }
@@ -299,10 +310,14 @@ impl fmt::Display for Status {
                 copies,
                 are_kept,
             } = slots;
-            let paused = if *are_kept { "; moves are paused" } else { "" };
+            let paused = if *are_kept {
+                "; rebalancing is paused"
+            } else {
+                ""
+            };
             writeln!(
                 f,
-                "{count} slots on {copies} nodes each: {moving} moving, {not_level} being copied, {incomplete} not complete, {short} short of copies{paused}"
+                "Slots: {count}, replication factor {copies}; {moving} moving, {not_level} catching up, {incomplete} incomplete, {short} under-replicated{paused}"
             )?;
         }
         let queried = self.node.as_deref();
@@ -314,14 +329,14 @@ impl fmt::Display for Status {
             writeln!(f, "Warning{queried}: {}", printable(warning))?;
         }
         let head = [
-            "NODE",
+            "ID",
             "NAME",
             "ROLES",
             "RAFT",
-            "NODES AT",
-            "CLIENTS AT",
-            "OWNS",
-            "COPIES",
+            "PEER ADDRESS",
+            "CLIENT ADDRESS",
+            "OWNED",
+            "REPLICAS",
             "CLIENTS",
             "PUBLISHERS",
             "SUBSCRIBERS",
@@ -337,7 +352,7 @@ impl Status {
         let listed = self.nodes.iter().find(|node| node.id == id);
         let address = self.raft.as_ref().and_then(|raft| raft.addresses.get(id));
         printable(&match (listed, address) {
-            (Some(node), _) => format!("{} ({})", node.name, node.address),
+            (Some(node), _) => node.label(),
             (None, Some(address)) => format!("{address} (id {id})"),
             (None, None) => format!("with id {id}"),
         })
@@ -352,7 +367,7 @@ impl Status {
             let held = node.slots.as_ref();
             held.map_or("-".to_owned(), |held| of(held).to_string())
         };
-        [
+        let cells = [
             node.id.clone(),
             node.name.clone(),
             node.roles.clone(),
@@ -360,7 +375,7 @@ impl Status {
             node.address.clone(),
             node.clients_at.clone().unwrap_or_default(),
             match node.slots.as_ref().is_some_and(|held| held.leaving) {
-                true => format!("{} (leaving)", held(|held| held.owned)),
+                true => format!("{} (draining)", held(|held| held.owned)),
                 false => held(|held| held.owned),
             },
             held(|held| held.copied),
@@ -368,7 +383,14 @@ impl Status {
             count(|counts| counts.publishers),
             count(|counts| counts.subscribers),
             node.version.clone(),
-        ]
+        ];
+        cells.map(|cell| {
+            if cell.is_empty() {
+                "-".to_owned()
+            } else {
+                cell
+            }
+        })
     }
 }
 
@@ -377,7 +399,7 @@ mod tests {
     use super::*;
 
     const TWO_OF_THREE: &str = r#"{"cluster":"prod","id":"07","node":"01","epoch":5,"place":9,"leader":"02","inStep":true,
-        "raft":{"term":3,"voters":["01","02","03"]},"troubles":[],"nodes":[
+        "raft":{"term":3,"voters":["01","02","03","04"],"addresses":{"03":"10.0.0.3:9614"}},"troubles":[],"nodes":[
         {"id":"01","name":"a","roles":"session,data,meta","leads":false,"address":"10.0.0.1:9614","clientsAt":"10.0.0.1:9600","version":"1.0","counts":{"clients":1,"publishers":2,"subscribers":3}},
         {"id":"02","name":"b","roles":"meta","leads":true,"address":"10.0.0.2:9614","clientsAt":null,"version":"1.0","counts":null}]}"#;
 
@@ -388,15 +410,19 @@ mod tests {
         let table = status.to_string();
 
         let lines: Vec<_> = table.lines().collect();
-        assert_eq!(lines[0], "cluster prod (07), epoch 5, leader b, term 3");
+        assert_eq!(
+            lines[0],
+            "Cluster prod (id 07): epoch 5, leader b (10.0.0.2:9614), term 3"
+        );
         assert_eq!(lines.len(), 4, "{table}");
-        assert!(lines[2].contains("votes"), "{table}");
-        assert!(lines[3].contains("leads"), "{table}");
+        assert!(lines[2].contains("voter"), "{table}");
+        assert!(lines[3].contains("leader"), "{table}");
         assert_eq!(
             status.faults(),
             [
-                "meta node 03 is gone: start it, or take it out with `rollcall meta remove 03`",
-                "node b does not answer"
+                "meta node 10.0.0.3:9614 (id 03) is down: start it, or remove it with `rollcall meta remove 03`",
+                "meta node with id 04 is down: start it, or remove it with `rollcall meta remove 04`",
+                "node b (10.0.0.2:9614) is not responding"
             ]
         );
     }
@@ -423,6 +449,6 @@ mod tests {
         let status: Status = serde_json::from_str(told).expect("as a node tells it");
 
         assert!(status.faults().is_empty());
-        assert_eq!(status.unrest(), ["7 slots short of copies"]);
+        assert_eq!(status.unrest(), ["7 slots are under-replicated"]);
     }
 }

@@ -151,7 +151,7 @@ fn a_journal_is_verified_and_damage_ends_with_1() {
     let directory = data.path().to_str().expect("plain letters");
     let (code, printed, told) = output(&mut rollcall(&["journal", directory]));
     assert_eq!((code, printed.as_str()), (Some(64), ""));
-    assert!(told.contains("no journal is there"), "{told}");
+    assert!(told.contains("no journal found"), "{told}");
 
     let journal = data.path().join("journal");
     std::fs::create_dir_all(journal.join("0/0")).expect("a directory");
@@ -164,8 +164,79 @@ fn a_journal_is_verified_and_damage_ends_with_1() {
     std::fs::write(journal.join("current"), &current[1..]).expect("written");
     let (code, printed, told) = output(&mut rollcall(&["journal", directory, "--verify"]));
     assert_eq!(code, Some(1));
-    assert!(printed.contains("Damage in 1 place:"), "{printed}");
+    assert!(printed.contains("Damage in 1 region:"), "{printed}");
     assert_eq!(told.lines().count(), 1, "{told}");
     let (code, ..) = output(&mut rollcall(&["journal", directory]));
     assert_eq!(code, Some(0));
+}
+
+#[test]
+fn check_config_prints_warnings_to_standard_error_and_succeeds() {
+    let (code, printed, told) =
+        output(&mut rollcall(&["check-config", "--listen", "0.0.0.0:9600"]));
+
+    assert_eq!(code, Some(0), "{told}");
+    assert!(told.starts_with("rollcall: warning: "), "{told}");
+    assert!(printed.parse::<toml::Table>().is_ok(), "{printed}");
+}
+
+#[test]
+fn a_journal_directory_with_the_highest_number_is_damage() {
+    let data = tempfile::tempdir().expect("a temporary directory");
+    let shard = data.path().join(format!("journal/0/{}", u64::MAX));
+    std::fs::create_dir_all(shard).expect("a directory");
+
+    let (code, _, told) = output(rollcall(&["journal", "--verify"]).arg(data.path()));
+
+    assert_eq!(code, Some(1), "{told}");
+}
+
+#[test]
+fn a_demo_that_runs_out_of_addresses_is_an_error() {
+    let (code, printed, told) = output(&mut rollcall(&[
+        "demo",
+        "--nodes",
+        "2",
+        "--bind",
+        "255.255.255.255",
+    ]));
+
+    assert_eq!((code, printed.as_str()), (Some(1), ""), "{told}");
+    assert!(
+        told.contains("no room for 2 consecutive addresses"),
+        "{told}"
+    );
+}
+
+#[test]
+fn a_completion_request_without_words_is_no_internal_error() {
+    for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
+        let (_, _, told) = output(rollcall(&["--"]).env("ROLLCALL_COMPLETE", shell));
+
+        assert!(!told.contains("internal error"), "{shell}: {told}");
+    }
+}
+
+#[test]
+fn a_certificate_cannot_overwrite_an_authority() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let tls = |arguments: &[&str]| {
+        output(
+            rollcall(&["tls"])
+                .args(arguments)
+                .arg("--folder")
+                .arg(folder.path()),
+        )
+        .0
+    };
+    assert_eq!(
+        tls(&["init", "--name", "prod", "--hosts", "localhost"]),
+        Some(0)
+    );
+    let key = || std::fs::read(folder.path().join("clients-ca.key")).expect("a key");
+    let before = key();
+
+    let code = tls(&["sign", "clients-ca"]);
+
+    assert_eq!((code, key()), (Some(64), before));
 }

@@ -6,7 +6,7 @@ use rollcall_core::data::journal::segment::Tail;
 
 use super::{End, Fault, Segment, Shard, Survey};
 
-const SEGMENTS: [&str; 6] = ["core", "segment", "bytes", "records", "damaged", "end"];
+const SEGMENTS: [&str; 6] = ["core", "segment", "bytes", "records", "damaged", "state"];
 const CORES: [&str; 7] = [
     "core",
     "bytes",
@@ -14,16 +14,20 @@ const CORES: [&str; 7] = [
     "dead",
     "publishers",
     "services",
-    "ceiling",
+    "version limit",
 ];
 
 impl fmt::Display for Survey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (era, cores) = (self.current.era, self.current.cores);
         let path = self.path.display();
-        write!(f, "{path}: era {era} of {cores} {}", plural(cores, "core"))?;
+        write!(
+            f,
+            "{path}: generation {era}, {cores} {}",
+            plural(cores, "core")
+        )?;
         match self.cluster {
-            Some(cluster) => writeln!(f, ", cluster {cluster:016x}\n")?,
+            Some(cluster) => writeln!(f, ", cluster id {cluster:016x}\n")?,
             None => writeln!(f, "\n")?,
         }
         let segments = self.shards.iter().flat_map(Shard::segment_rows);
@@ -36,12 +40,12 @@ impl fmt::Display for Survey {
         if self.shards.iter().any(Shard::has_torn_tail) {
             writeln!(
                 f,
-                "A torn tail is what a killed node leaves, or one at work; it is no damage."
+                "A torn tail is normal for a node that is running or was killed; it is not damage."
             )?;
         }
         match self.faults.len() {
             0 => writeln!(f, "No damage."),
-            count => writeln!(f, "Damage in {count} {}:", plural(count, "place")),
+            count => writeln!(f, "Damage in {count} {}:", plural(count, "region")),
         }?;
         self.faults
             .iter()
@@ -91,7 +95,7 @@ impl Shard {
 fn total(shards: &[Shard]) -> [String; 7] {
     let ceiling = shards.iter().filter_map(|shard| shard.ceiling).max();
     let ceiling = ceiling.map(|ceiling| ceiling.number().to_string());
-    row("all".to_owned(), shards, ceiling.unwrap_or_default())
+    row("total".to_owned(), shards, ceiling.unwrap_or_default())
 }
 
 fn row(core: String, shards: &[Shard], ceiling: String) -> [String; 7] {
@@ -140,15 +144,15 @@ fn plural(count: impl TryInto<usize>, one: &str) -> String {
 impl fmt::Display for End {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::At(Tail::Whole) => f.write_str("whole"),
+            Self::At(Tail::Whole) => f.write_str("intact"),
             Self::At(Tail::Sealed) => f.write_str("sealed"),
             Self::At(Tail::Torn { offset } | Tail::Damaged { offset, .. }) => {
                 write!(f, "torn at {offset}")
             }
-            Self::NotBegun => f.write_str("not begun"),
+            Self::NotBegun => f.write_str("not started"),
             Self::Lost => f.write_str("lost"),
-            Self::Stray => f.write_str("stray: in no manifest, not read"),
-            Self::Refused => f.write_str("not read"),
+            Self::Stray => f.write_str("orphaned: not in the manifest, skipped"),
+            Self::Refused => f.write_str("unreadable"),
         }
     }
 }

@@ -183,16 +183,19 @@ fn a_sound_journal_is_told_in_numbers() {
     let (live, dead) = (first.live_bytes, all - first.live_bytes);
     for line in [
         &format!(
-            "{}: era 3 of 2 cores, cluster 0000000000000009",
+            "{}: generation 3, 2 cores, cluster id 0000000000000009",
             survey.path.display()
         ),
-        "core segment bytes records damaged end",
-        &format!("0 4 {} 15 0 whole", len(0, 4)),
-        &format!("0 6 {} 3 0 whole", len(0, 6)),
-        "0 7 0 0 0 not begun",
-        &format!("0 5 {} 0 0 stray: in no manifest, not read", len(0, 5)),
-        &format!("1 1 {} 401 0 whole", len(1, 1)),
-        "core bytes live dead publishers services ceiling",
+        "core segment bytes records damaged state",
+        &format!("0 4 {} 15 0 intact", len(0, 4)),
+        &format!("0 6 {} 3 0 intact", len(0, 6)),
+        "0 7 0 0 0 not started",
+        &format!(
+            "0 5 {} 0 0 orphaned: not in the manifest, skipped",
+            len(0, 5)
+        ),
+        &format!("1 1 {} 401 0 intact", len(1, 1)),
+        "core bytes live dead publishers services version limit",
         &format!("0 {all} {live} {dead} 8 4 5006"),
         "No damage.",
     ] {
@@ -212,7 +215,7 @@ fn a_torn_tail_is_told_and_is_no_damage() {
     assert_eq!(survey.damages(), 0);
     let torn = format!("torn at {}", whole - 12);
     assert!(survey.to_string().contains(&torn), "{torn}\n{survey}");
-    assert!(survey.to_string().contains("it is no damage"));
+    assert!(survey.to_string().contains("it is not damage"));
 }
 
 #[test]
@@ -244,7 +247,7 @@ fn damage_is_told_with_file_and_place() {
     assert!(
         survey
             .to_string()
-            .ends_with(&format!("Damage in 1 place:\n{line}\n")),
+            .ends_with(&format!("Damage in 1 region:\n{line}\n")),
         "{survey}"
     );
     assert!(

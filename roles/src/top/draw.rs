@@ -124,7 +124,7 @@ fn draw_title(frame: &mut Frame<'_>, view: &View, area: Rect) {
 
 fn health_of(view: &View) -> Text<'_> {
     match &view.faults[..] {
-        [] => Text::from("All is well.").green(),
+        [] => Text::from("Healthy").green(),
         faults => Text::from_iter(faults.iter().map(|fault| Line::from(clipped(fault)))).red(),
     }
 }
@@ -142,8 +142,8 @@ fn draw_counts(frame: &mut Frame<'_>, view: &View, area: Rect) {
 }
 
 fn draw_latency(frame: &mut Frame<'_>, view: &View, area: Rect) {
-    let until = format!("Pushes, {}", view.lately);
-    let head = Row::new([plain(&until), number("half"), number("99 %")]).dim();
+    let until = format!("Latency, {}", view.lately);
+    let head = Row::new([plain(&until), number("p50"), number("p99")]).dim();
     let rows = view.latency.iter();
     let rows = rows.map(|[name, half, most]| Row::new([plain(name), number(half), number(most)]));
     let widths = [
@@ -160,7 +160,7 @@ fn cores(cores: &[f64], width: usize) -> Vec<Line<'static>> {
     let in_line = (width / CORE_COLUMNS).max(1);
     if cores.len() > in_line * CORE_LINES_MAX {
         let most = cores.iter().copied().fold(0.0, f64::max);
-        let told = format!("{} cores, the busiest {}", cores.len(), percent(most));
+        let told = format!("{} cores, busiest at {}", cores.len(), percent(most));
         let levels = cores.chunks(width.max(1)).map(|some| {
             let levels = some.iter();
             levels.map(|part| LEVELS[share(*part, LEVELS.len() - 1)])
@@ -195,8 +195,8 @@ fn draw_nodes(frame: &mut Frame<'_>, view: &View, area: Rect) {
     let head = [
         "Node",
         "State",
-        "Owns",
-        "Copies",
+        "Owned",
+        "Replicas",
         "Clients",
         "Publishers",
         "Subscribers",
@@ -209,7 +209,7 @@ fn draw_nodes(frame: &mut Frame<'_>, view: &View, area: Rect) {
             _ => row,
         }
     });
-    let numbers = [7, 7, 9, 11, 12].map(Constraint::Length);
+    let numbers = [6, 8, 8, 10, 11].map(Constraint::Length);
     let widths = [Constraint::Fill(1), Constraint::Length(8)]
         .into_iter()
         .chain(numbers);
@@ -254,7 +254,7 @@ fn draw_services(frame: &mut Frame<'_>, view: &View, area: Rect) {
             ..area
         };
         frame.render_widget(
-            Line::from("No such service has changed lately.").dim(),
+            Line::from("No matching service has changed recently.").dim(),
             below,
         );
     }
@@ -342,14 +342,14 @@ mod tests {
 
         let has = |part: &str| lines.iter().any(|line| line.contains(part));
         for part in [
-            "Rollcall: n1 of prod",
-            "n2 does not answer",
+            "Rollcall: n1 (a:1) in cluster prod",
+            "n2 (b:1) is not responding",
             "100/s registrations",
-            "the whole way",
+            crate::console::STAGES[4].0,
             "publishers 15",
             ", other 5",
             "Core 1  █████░░░░░  50 %",
-            "silent",
+            "no reply",
             "com.example.Orders",
             "q: quit",
         ] {
@@ -380,7 +380,7 @@ mod tests {
 
         let told = lines
             .iter()
-            .position(|line| line.starts_with("64 cores, the busiest 100 %"));
+            .position(|line| line.starts_with("64 cores, busiest at 100 %"));
         let levels = &lines[told.expect("a line") + 1];
         assert!(
             levels.starts_with("▁▁") && levels.trim_end().ends_with('█'),

@@ -102,7 +102,7 @@ impl View {
         let before = before.filter(is_earlier).map(|before| &before.load);
         let between = Between::new(before, &now.load);
         let mut faults = now.status.faults();
-        faults.extend(trouble.map(|error| format!("{error}; this is how it was before")));
+        faults.extend(trouble.map(|error| format!("showing stale data: {error}")));
         let nodes = &now.status.nodes;
         let shown = now.node.as_deref().or(now.status.node.as_deref());
         Self {
@@ -113,7 +113,7 @@ impl View {
             memory: between.memory(now.load.resident_bytes),
             lately: match before {
                 Some(_) => format!("last {:.0} s", between.seconds),
-                None => "since its start".to_owned(),
+                None => "since start".to_owned(),
             },
             latency: between.latency(),
             cores: between.cores(&now.load),
@@ -197,8 +197,8 @@ impl Between {
             ),
         ];
         if asked(now) > 0 {
-            let questions = format!("{} questions", self.rate(asked));
-            counts.push(count("Names in DNS", now.dns_names, questions));
+            let questions = format!("{} queries", self.rate(asked));
+            counts.push(count("DNS names", now.dns_names, questions));
         }
         counts.push([
             "Memory".to_owned(),
@@ -249,9 +249,9 @@ impl Between {
 fn title(status: &Status, shown: Option<&str>) -> String {
     let node = status.nodes.iter().find(|it| Some(&*it.id) == shown);
     match (&status.cluster, node) {
-        (Some(cluster), Some(node)) => format!("{} of {cluster}", node.name),
+        (Some(cluster), Some(node)) => format!("{} in cluster {cluster}", node.label()),
         (Some(cluster), None) => cluster.clone(),
-        (None, _) => "a node alone".to_owned(),
+        (None, _) => "standalone node".to_owned(),
     }
 }
 
@@ -260,13 +260,14 @@ fn node(status: &Status, node: &Node, shown: Option<&str>) -> NodeRow {
     let counts = node.counts.as_ref();
     let count = |number: Option<u64>| number.map_or_else(|| "–".to_owned(), figures::count);
     let state = match (counts, held) {
-        (None, _) => "silent",
+        (None, _) => "no reply",
+        (_, Some(held)) if held.leaving && held.total() > 0 => "draining",
         (_, Some(held)) if held.leaving => "drained",
         _ => status.part_in_raft(node),
     };
     NodeRow {
         cells: [
-            node.name.clone(),
+            node.label(),
             state.to_owned(),
             count(held.map(|held| held.owned)),
             count(held.map(|held| held.copied)),
@@ -316,7 +317,10 @@ fn name_of(id: &str) -> String {
 
 fn keys(wish: &Wish, has_others: bool) -> String {
     if wish.is_typing {
-        return format!("services with “{}”   Enter: keep   Esc: all", wish.named);
+        return format!(
+            "Search services: “{}”   Enter: apply   Esc: clear",
+            wish.named
+        );
     }
     let by = match wish.order.next() {
         Order::Changes => "changes",
@@ -344,9 +348,9 @@ pub(super) mod tests {
         let counts = json!({"clients": 3, "publishers": 2, "subscribers": 1});
         let status = json!({"cluster": "prod", "node": "01", "inStep": true, "troubles": [], "leader": "02",
             "raft": {"term": 1, "voters": ["01", "02"]}, "nodes": [
-            {"id": "01", "name": "n1", "roles": "session,data,meta", "version": "1", "counts": counts,
+            {"id": "01", "name": "n1", "address": "a:1", "roles": "session,data,meta", "version": "1", "counts": counts,
                 "slots": {"owned": 8192, "copied": 8192}},
-            {"id": "02", "name": "n2", "roles": "meta", "version": "1", "leads": true, "counts": null}]});
+            {"id": "02", "name": "n2", "address": "b:1", "roles": "meta", "version": "1", "leads": true, "counts": null}]});
         let mut busy = Stats {
             cpu_ms: counted * 5,
             requests_publish: counted,
@@ -396,10 +400,13 @@ pub(super) mod tests {
             row(&view.counts, "Publishers")[1..],
             ["1,234", "100/s registrations"]
         );
-        assert_eq!(row(&view.latency, "the whole way")[1..], ["1 ms", "1 ms"]);
-        assert_eq!(row(&view.latency, "sent")[1..], ["–", "–"]);
+        assert_eq!(row(&view.latency, STAGES[4].0)[1..], ["1 ms", "1 ms"]);
+        assert_eq!(row(&view.latency, STAGES[2].0)[1..], ["–", "–"]);
         assert_eq!(view.cores, [0.0, 0.5]);
-        assert_eq!((&*view.title, &*view.lately), ("n1 of prod", "last 2 s"));
+        assert_eq!(
+            (&*view.title, &*view.lately),
+            ("n1 (a:1) in cluster prod", "last 2 s")
+        );
     }
 
     #[test]
@@ -409,7 +416,7 @@ pub(super) mod tests {
         let view = View::of(Some(&before), &now, &Wish::default(), None);
 
         assert_eq!(row(&view.counts, "Publishers")[2], "10/s registrations");
-        assert_eq!(view.lately, "since its start");
+        assert_eq!(view.lately, "since start");
     }
 
     #[test]
