@@ -66,6 +66,7 @@ pub(crate) use data::find as find_datum;
 pub(crate) use gather::{counts, deadline, for_each, stats};
 pub(crate) use json::canonical;
 pub(crate) use load::Load;
+pub(crate) use node::label;
 pub(crate) use routes::is_for_operators;
 pub(crate) use services::{named as services_named, names as service_names};
 
@@ -197,7 +198,7 @@ impl Admin {
         self.access.check_client(head, peer, &self.node.meta())?;
         let to_clients = to_clients.filter(|_| self.node.facts().phase == Phase::Serving);
         let to_clients = to_clients.ok_or_else(|| Problem::Unavailable {
-            why: "this node serves no clients, or none at this time: ask another".into(),
+            why: "this node is not serving clients; use another session node".into(),
         })?;
         Ok(Admitted::There(to_clients.clone()))
     }
@@ -216,9 +217,11 @@ impl Admin {
         let audited = route
             .changes()
             .then(|| audit::Entry::of(role, right, &asked));
-        let outcome = match route.endpoint.needs_cores() && self.node.facts().phase == Phase::Starting {
+        let outcome = match route.endpoint.needs_cores()
+            && self.node.facts().phase == Phase::Starting
+        {
             true => Err(Problem::Unavailable {
-                why: "this node waits for its cluster and serves nobody yet: /api/cluster tells what it knows".into(),
+                why: "this node is starting and waiting for its cluster; see /api/cluster".into(),
             }),
             false => self.dispatch((role, route.endpoint), asked).await,
         };

@@ -50,7 +50,7 @@ const MENU: [(&str, &str); 4] = [
     (ROOT, "Overview"),
     ("/console/services", "Services"),
     ("/console/connections", "Connections"),
-    ("/console/operators", "Operators"),
+    ("/console/operators", "Admin"),
 ];
 
 /// What can be looked at.
@@ -122,8 +122,8 @@ pub(crate) async fn answer(visit: &Visit<'_>, page: Page) -> Result<Response, Pr
             (name, MENU[1].0, service::page(visit).await?)
         }
         Page::Connections => ("Connections", MENU[2].0, connections::page(visit).await),
-        Page::Operators => ("Operators", MENU[3].0, operators::page(visit)),
-        Page::Ask(deed) => ("Really?", MENU[3].0, deeds::ask(visit, deed).await?),
+        Page::Operators => ("Admin", MENU[3].0, operators::page(visit)),
+        Page::Ask(deed) => ("Confirm", MENU[3].0, deeds::ask(visit, deed).await?),
         Page::SignIn => ("Sign in", "", sign_in::page(visit, None)),
         Page::File(file) => return Ok(file.response()),
     };
@@ -159,7 +159,7 @@ pub(crate) fn turned_away(problem: &Problem, head: &RequestHead) -> Response {
 /// Why a page is not shown.
 pub(crate) fn refusal(problem: &Problem) -> Response {
     let content = html! { p { (problem) } };
-    page_alone(problem.status(), "That did not work", &content)
+    page_alone(problem.status(), "Request failed", &content)
 }
 
 /// Elsewhere, by GET. Only to pages of the console, whatever was asked for.
@@ -216,7 +216,7 @@ fn frame(title: &str, here: &str, who: &Markup, content: &Markup) -> Markup {
                 script src="/console/live.js" defer {}
             }
             body {
-                a.skip href="#content" { "To the content" }
+                a.skip href="#content" { "Skip to content" }
                 header {
                     a.mark href=(ROOT) { img src="/console/icon.svg" alt="" width="22" height="22"; "Rollcall" }
                     nav aria-label="Pages" { @for (path, name) in MENU {

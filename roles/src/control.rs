@@ -45,7 +45,7 @@ use crate::tls::Tls;
 /// A core that does not answer for so long is reported as silent.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// What cannot be done without others.
-const ALONE: &str = "this node is alone";
+const ALONE: &str = "this node is not part of a cluster";
 /// A drain that is not over so long after its time is ended.
 const DRAIN_PATIENCE: Duration = Duration::from_secs(2);
 
@@ -159,7 +159,7 @@ impl Control {
                     operators.replace(&state, Some(cluster))
                 });
                 if let Ok(Err(error)) = written.await {
-                    tracing::warn!(%error, "a restart without the cluster would not know what operators set last");
+                    tracing::warn!(%error, "cannot save the admin settings; a restart without the cluster would use older ones");
                 }
             }
             control.is_keeping.set(false);
@@ -174,10 +174,10 @@ impl Control {
             .set_aside();
         match aside {
             Ok(file) => {
-                tracing::warn!(file = %file.display(), "what operators had set while this node was alone counts no more: its cluster has its own")
+                tracing::warn!(file = %file.display(), "the cluster's admin settings replace this node's standalone settings; a copy of those was saved")
             }
             Err(error) => {
-                tracing::error!(%error, "what operators had set while this node was alone is lost: its cluster has its own")
+                tracing::error!(%error, "the cluster's admin settings replace this node's standalone settings; cannot save a copy of those")
             }
         }
     }
@@ -306,9 +306,9 @@ impl Control {
         let why = match written.await {
             Ok(Ok(after)) => return Ok(after),
             Ok(Err(error)) => error.to_string(),
-            Err(_) => "the thread that writes has panicked".to_owned(),
+            Err(_) => "the writer thread panicked".to_owned(),
         };
-        tracing::error!(why, "an operator's command was not taken");
+        tracing::error!(why, "admin change rejected: cannot write it to disk");
         Err(NotProposed::NotStored(why))
     }
 
@@ -446,7 +446,7 @@ pub(crate) async fn sum(answers: Answers) -> Result<u64, Unanswered> {
 fn silent(core: CoreId) -> Unanswered {
     Unanswered {
         core: Some(core),
-        why: format!("nothing came within {} s", PATIENCE.as_secs()),
+        why: format!("timed out after {} s", PATIENCE.as_secs()),
     }
 }
 
@@ -493,7 +493,7 @@ impl admin::Node for Control {
         mesh.send(Place::Control, back);
         mesh.flush();
         Box::pin(async {
-            // None comes where the node has ended meanwhile.
+            // None comes where the node has stopped meanwhile.
             let _ = word.await;
         })
     }
@@ -508,13 +508,13 @@ impl admin::Node for Control {
 
     fn ask(&self, core: CoreId, query: Query) -> Pending<Result<Answer, Unanswered>> {
         if self.phase.get() == Phase::Starting {
-            let why = "it does not serve yet".to_owned();
+            let why = "the node is still starting".to_owned();
             let core = Some(core);
             return Box::pin(std::future::ready(Err(Unanswered { core, why })));
         }
         let under_way = self.waiting.borrow().len();
         if under_way >= limits::QUESTIONS_UNDER_WAY_MAX {
-            let why = format!("{under_way} questions are under way, retry");
+            let why = format!("{under_way} admin queries are in progress; retry");
             return Box::pin(std::future::ready(Err(Unanswered { core: None, why })));
         }
         let answer = self.send(core, |ticket| ToCore::Ask(ticket, query));
@@ -609,7 +609,7 @@ impl admin::Node for Control {
         Box::pin(async {
             let ends = |_| Unanswered {
                 core: None,
-                why: "the node has ended".to_owned(),
+                why: "the node has stopped".to_owned(),
             };
             answered
                 .await

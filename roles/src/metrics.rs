@@ -69,7 +69,11 @@ pub(crate) fn exposition(
 }
 
 fn about_the_node(text: &mut Exposition, facts: &Facts, push_stopped: bool, answered: &Answered) {
-    text.family("build_info", "What runs here, in the labels.", "gauge");
+    text.family(
+        "build_info",
+        "Always 1. The label gives the Rollcall version.",
+        "gauge",
+    );
     text.sample(
         "build_info",
         concat!("version=\"", env!("CARGO_PKG_VERSION"), "\""),
@@ -80,7 +84,7 @@ fn about_the_node(text: &mut Exposition, facts: &Facts, push_stopped: bool, answ
     text.sample("runtime_info", &format!("runtime=\"{}\"", facts.runtime), 1);
     text.family(
         "start_time_seconds",
-        "When the process started, in seconds since 1970.",
+        "Process start time as a Unix timestamp.",
         "gauge",
     );
     text.sample(
@@ -91,36 +95,32 @@ fn about_the_node(text: &mut Exposition, facts: &Facts, push_stopped: bool, answ
     if let Some(ends_ms) = facts.tls_ends_ms {
         text.family(
             "tls_certificate_ends_seconds",
-            "When the node's TLS certificate ends, in seconds since 1970.",
+            "Expiry time of the node's TLS certificate as a Unix timestamp. Present only with a certificate.",
             "gauge",
         );
         text.sample("tls_certificate_ends_seconds", "", ends_ms / 1000);
     }
     if let Some(bytes) = host::resident_bytes() {
-        text.family(
-            "resident_bytes",
-            "Memory of the process, as the kernel counts it.",
-            "gauge",
-        );
+        text.family("resident_bytes", "Resident memory of the process.", "gauge");
         text.sample("resident_bytes", "", bytes);
     }
-    text.family("cores", "Data cores.", "gauge");
+    text.family("cores", "Number of data cores (worker threads).", "gauge");
     text.sample("cores", "", facts.cores);
     text.family(
         "draining",
-        "1 while clients are handed over to other nodes.",
+        "1 while the node is stopping and moving its clients to other nodes.",
         "gauge",
     );
     text.sample("draining", "", u8::from(facts.phase == Phase::Draining));
     text.family(
         "push_stopped",
-        "1 while an operator has stopped pushing.",
+        "1 while pushes are stopped by an operator.",
         "gauge",
     );
     text.sample("push_stopped", "", u8::from(push_stopped));
     text.family(
         "http_requests_total",
-        "HTTP requests answered, by role and status.",
+        "Admin and discovery HTTP requests, by role and status code.",
         "counter",
     );
     for ((role, status), count) in answered {

@@ -1,5 +1,5 @@
-# Alert rules for Prometheus: `rule_files: [alerts.yml]`. What each means and what to do: ../cluster.md, under the same names.
-# The scrape job is called `rollcall`: any HTTP port of each node, path /metrics.
+# Alert rules for Prometheus: `rule_files: [alerts.yml]`. docs/operations/monitoring.md explains each alert and what to do.
+# The rules expect a scrape job named `rollcall` that reads /metrics on port 9603, 9615 or 9622 of each node.
 groups:
   - name: rollcall
     rules:
@@ -7,94 +7,94 @@ groups:
         expr: up{job="rollcall"} == 0
         for: 1m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} does not answer" }
+        annotations: { summary: "{{ $labels.instance }} is not responding" }
       - alert: RollcallNoLeader
         expr: rollcall_raft_has_leader == 0
         for: 15s
         labels: { severity: critical }
-        annotations: { summary: "{{ $labels.instance }} knows no leader: nobody can change who owns what" }
+        annotations: { summary: "{{ $labels.instance }} has no Raft leader: failover and admin changes are blocked" }
       - alert: RollcallMetaBroken
         expr: rollcall_raft_broken == 1
         labels: { severity: critical }
-        annotations: { summary: "the meta role of {{ $labels.instance }} has stopped" }
+        annotations: { summary: "Raft has failed on {{ $labels.instance }}: check its disk and restart it" }
       - alert: RollcallNotInStep
         expr: rollcall_cluster_in_step == 0
         for: 1m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} does not know what the cluster knows" }
+        annotations: { summary: "{{ $labels.instance }} is out of sync with the cluster" }
       - alert: RollcallWireCut
         expr: rollcall_links_relayed > 0
         for: 1m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} reaches another node only through a third" }
+        annotations: { summary: "{{ $labels.instance }} cannot reach a peer directly and relays through a third node" }
       - alert: RollcallCertificateEnds
         expr: rollcall_tls_certificate_ends_seconds - time() < 14 * 86400
         labels: { severity: warning }
-        annotations: { summary: "the TLS certificate of {{ $labels.instance }} ends within two weeks: clients refuse it then" }
+        annotations: { summary: "The TLS certificate of {{ $labels.instance }} expires within 14 days" }
       - alert: RollcallCenterLost
         expr: max(rollcall_centers_lost) > 0
         for: 1m
         labels: { severity: warning }
-        annotations: { summary: "another data center is not reached, its lists stay as they were" }
+        annotations: { summary: "A remote data center is unreachable: its provider lists may be stale" }
       - alert: RollcallCenterTooLarge
         expr: increase(rollcall_center_lists_refused_total[5m]) > 0
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} has no memory for lists of another data center, which stay as they were" }
+        annotations: { summary: "{{ $labels.instance }} has no memory for updates from a remote data center: its provider lists may be stale" }
       - alert: RollcallSlotsIncomplete
         expr: max(rollcall_cluster_slots_unsettled{state="incomplete"}) > 0
         for: 30s
         labels: { severity: critical }
-        annotations: { summary: "{{ $value }} slots show nobody anything new" }
+        annotations: { summary: "{{ $value }} slots are still loading on their new owner: their pushes are delayed" }
       - alert: RollcallFewCopies
         expr: max(rollcall_cluster_slots_unsettled{state="short_of_copies"}) > 0
         for: 15m
         labels: { severity: warning }
-        annotations: { summary: "{{ $value }} slots have fewer copies than they should" }
+        annotations: { summary: "{{ $value }} slots are under-replicated" }
       - alert: RollcallPushesLate
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(rollcall_push_latency_seconds_bucket{stage="total"}[5m]))) > 1
         for: 10m
         labels: { severity: warning }
-        annotations: { summary: "one in a hundred pushes of {{ $labels.instance }} takes {{ $value }} s" }
+        annotations: { summary: "The 99th percentile of push latency on {{ $labels.instance }} is {{ $value }} s" }
       - alert: RollcallPushStopped
         expr: rollcall_push_stopped == 1
         for: 30m
         labels: { severity: warning }
-        annotations: { summary: "an operator has stopped pushing, and did not begin again" }
+        annotations: { summary: "Pushes have been stopped by an operator for over 30 minutes" }
       - alert: RollcallJournalDegraded
         expr: rollcall_journal_degraded > 0
         for: 1m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} serves without its journal: the disk fails or is slow" }
+        annotations: { summary: "{{ $labels.instance }} is serving without its journal: the disk is failing or slow" }
       - alert: RollcallJournalDamaged
         expr: rollcall_journal_damages_total > 0 or rollcall_operators_lost > 0
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} did not find all that it had written" }
+        annotations: { summary: "{{ $labels.instance }} found damaged or missing data on disk at startup" }
       - alert: RollcallMemoryNearlyFull
         expr: rollcall_published_bytes{of="held"} / on (instance) rollcall_published_bytes{of="limit"} > 0.85
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} soon refuses new publishers" }
+        annotations: { summary: "{{ $labels.instance }} uses over 85% of its memory for registrations and rejects new publishers at the limit" }
       - alert: RollcallClientsRefused
         expr: sum by (instance, reason) (rate(rollcall_connections_refused_total{reason!="draining"}[5m])) > 0
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} refuses connections: {{ $labels.reason }}" }
+        annotations: { summary: "{{ $labels.instance }} is rejecting connections: {{ $labels.reason }}" }
       - alert: RollcallRegistrationsRefused
         expr: sum by (instance, bound) (rate(rollcall_registrations_refused_total[5m])) > 0
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} refuses registrations: {{ $labels.bound }}" }
+        annotations: { summary: "{{ $labels.instance }} is rejecting registrations at a limit: {{ $labels.bound }}" }
       - alert: RollcallStandstill
         expr: increase(rollcall_standstills_total[15m]) > 0
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} stood still for seconds" }
+        annotations: { summary: "{{ $labels.instance }} stalled for several seconds" }
       - alert: RollcallStranger
         expr: sum by (instance, reason) (rate(rollcall_link_refusals_total{by="us", reason=~"cluster|secret|twin|clock|version"}[5m])) > 0
         for: 2m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} refuses another node: {{ $labels.reason }}" }
+        annotations: { summary: "{{ $labels.instance }} is rejecting a peer: {{ $labels.reason }}" }
       - alert: RollcallVersionsMixed
         expr: count(count by (version) (rollcall_build_info)) > 1
         for: 1d
         labels: { severity: info }
-        annotations: { summary: "an upgrade was not brought to its end" }
+        annotations: { summary: "Nodes have run different versions for over a day: finish the upgrade" }

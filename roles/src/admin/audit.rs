@@ -45,7 +45,7 @@ impl Audit {
         | Problem::Forbidden { why }
         | Problem::Misdirected { why }) = problem
         else {
-            tracing::debug!(role = role.as_str(), %method, path, %peer, %problem, "HTTP request not served");
+            tracing::debug!(role = role.as_str(), %method, path, %peer, %problem, "HTTP request failed");
             return;
         };
         let mut refusals = self.refusals.borrow_mut();
@@ -77,7 +77,7 @@ impl Drop for Entry {
             let Self {
                 path, asked, peer, ..
             } = self;
-            tracing::warn!(role, path, asked, %peer, %right, "operator's change, nobody waited to hear whether it was applied");
+            tracing::warn!(role, path, asked, %peer, %right, "admin change with unknown outcome: the client disconnected");
         }
     }
 }
@@ -122,13 +122,13 @@ impl Entry {
         let role = role.as_str();
         match came {
             Some(Came::Refused(why)) => {
-                tracing::warn!(role, path, asked, %peer, %right, applied = false, why, "operator's change");
+                tracing::warn!(role, path, asked, %peer, %right, applied = false, why, "admin change");
             }
             Some(Came::Met(met)) => {
-                tracing::info!(role, path, asked, %peer, %right, applied = true, met, "operator's change");
+                tracing::info!(role, path, asked, %peer, %right, applied = true, met, "admin change");
             }
             None => {
-                tracing::info!(role, path, asked, %peer, %right, applied = true, "operator's change");
+                tracing::info!(role, path, asked, %peer, %right, applied = true, "admin change");
             }
         }
         changed
@@ -152,7 +152,7 @@ fn of_body(body: &[u8]) -> String {
         Ok(form) if !form.trim_start().starts_with(['{', '[']) => {
             of_pairs(&Params::of_query(Some(form)))
         }
-        _ => format!("a body of {} bytes that cannot be read", body.len()),
+        _ => format!("unparsable body of {} bytes", body.len()),
     }
 }
 
@@ -187,7 +187,7 @@ fn shortened(mut text: String) -> String {
         let end = text.floor_char_boundary(ASKED_BYTES_MAX);
         let more = text.len() - end;
         text.truncate(end);
-        text.push_str(&format!("… and {more} bytes more"));
+        text.push_str(&format!("… and {more} more bytes"));
     }
     text
 }

@@ -60,7 +60,7 @@ pub(super) fn show(node: &dyn Node) -> Response {
 pub(super) async fn put_back(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
     let body = params::json_body(asked.headers(), &asked.request.body)?;
     let backup: Backup = serde_json::from_value(body).map_err(|error| Problem::Body {
-        why: format!("is no backup: {error}"),
+        why: format!("is not a valid backup: {error}"),
     })?;
     let mut met = 0;
     for command in commands(node, backup)? {

@@ -33,13 +33,15 @@ pub(super) fn list(node: &dyn Node) -> Response {
 pub(super) async fn add(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
     let name = name(asked)?;
     if name == node.facts().data_center {
-        return Ok(reply::refused("that is the name of this data center"));
+        return Ok(reply::refused(&format!(
+            "{name:?} is the local data center; use the name of the remote one"
+        )));
     }
     let known = Center::all(&node.meta());
     let is_known = known.iter().any(|center| *center.name == *name);
     let max = limits::CENTERS_MAX;
     if !is_known && known.len() >= max {
-        let why = format!("there are {max} other data centers already, which is the limit");
+        let why = format!("the limit of {max} remote data centers is reached");
         return Ok(reply::refused(&why));
     }
     let center = Center {
@@ -63,9 +65,9 @@ pub(crate) async fn configure(node: Rc<dyn Node>, center: Center) {
     while node.meta().provided(&Center::id(&center.name)).is_none() {
         let command = put(&*node, &center);
         match node.propose(command).await {
-            Ok(_) => tracing::info!(center = &*center.name, "another data center is followed"),
+            Ok(_) => tracing::info!(center = &*center.name, "remote data center added"),
             Err(NotProposed::Refused(why)) => {
-                tracing::error!(center = &*center.name, %why, "another data center is not followed");
+                tracing::error!(center = &*center.name, %why, "cannot add the remote data center");
                 return;
             }
             Err(_) => rt::sleep(TOLD_AGAIN_AFTER).await,
@@ -78,7 +80,9 @@ pub(super) async fn remove(node: &dyn Node, asked: &Asked) -> Result<Response, P
     let name = name(asked)?;
     let known = Center::all(&node.meta());
     if !known.iter().any(|center| *center.name == *name) {
-        return Ok(reply::refused("there is no other data center of that name"));
+        return Ok(reply::refused(&format!(
+            "unknown remote data center {name:?}"
+        )));
     }
     let data_info_id = Center::id(name);
     let remove = MetaCommand::Remove {
@@ -96,7 +100,7 @@ pub(super) fn name(asked: &Asked) -> Result<&str, Problem> {
         false => Err(Problem::Parameter {
             name: "name",
             why: format!(
-                "must have up to {} bytes without blanks",
+                "must be at most {} bytes long and contain no whitespace",
                 limits::NAME_BYTES_MAX
             ),
         }),
@@ -108,7 +112,7 @@ fn servers(text: &str) -> Result<Vec<Box<str>>, Problem> {
         center_server(text.trim()).ok_or_else(|| Problem::Parameter {
             name: "servers",
             why: format!(
-                "must be hosts or addresses where clients connect there, or http:// and one that tells who takes clients, such as 10.1.0.1 or http://10.1.0.1, not {text:?}"
+                "must list session servers (10.1.0.1) or discovery URLs (http://10.1.0.1), not {text:?}"
             ),
         })
     };

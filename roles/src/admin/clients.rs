@@ -52,7 +52,7 @@ pub(super) async fn connections(
 
 fn connect_ids(body: &Value) -> Result<Vec<SocketAddr>, Problem> {
     let wrong = || Problem::Body {
-        why: "must be {\"connectIds\":[…]} and nothing else".into(),
+        why: "must be {\"connectIds\":[…]} with no other fields".into(),
     };
     let fields = body.as_object().ok_or_else(wrong)?;
     if fields.keys().any(|name| name != "connectIds") {
@@ -202,7 +202,7 @@ pub(super) async fn lasting_by_side(node: &dyn Node, asked: &Asked) -> Result<Re
     if form.given("app").is_some() {
         return Err(Problem::Parameter {
             name: "app",
-            why: "belongs in the entries of ips here".into(),
+            why: "is not accepted on this path; set \"app\" in each entry of ips".into(),
         });
     }
     let clients: Vec<Value> = serde_json::from_str(text).map_err(|_| no_entry())?;
@@ -215,7 +215,7 @@ pub(super) async fn lasting_by_side(node: &dyn Node, asked: &Asked) -> Result<Re
 }
 
 fn no_entry() -> Problem {
-    let why = "must be a list of {\"address\":…,\"pub\":…,\"sub\":…} with one of the two true";
+    let why = "must be a list of {\"address\":…,\"pub\":…,\"sub\":…} with pub or sub set to true";
     Problem::Parameter {
         name: "ips",
         why: why.into(),

@@ -99,7 +99,9 @@ pub(super) async fn set_state(
     let leaving = cluster.slots.map(|slots| slots.leaving).unwrap_or_default();
     let stays = |it: &Listed| it.roles.data && it.id != meant && !leaving.contains(&it.id);
     if state == NodeState::Leaving && !cluster.nodes.iter().any(stays) {
-        return Ok(reply::refused("no other node could keep what this one has"));
+        return Ok(reply::refused(
+            "cannot drain the last data node: no other node can take its slots",
+        ));
     }
     if let Some(command) = remember(node, meant, state == NodeState::Leaving)
         && let Err(refusal) = reply::of_command(node.propose(command).await)?
@@ -134,23 +136,24 @@ fn remember(node: &dyn Node, meant: NodeId, is_drained: bool) -> Option<MetaComm
 
 /// The cluster in which a node is named.
 pub(super) fn of(node: &dyn Node) -> Result<ClusterFacts, Problem> {
-    node.cluster().ok_or(Problem::Parameter {
-        name: "node",
-        why: "is of no cluster: this node is alone".into(),
+    node.cluster().ok_or(Problem::Invalid {
+        why: "this node is not part of a cluster".into(),
     })
 }
 
 /// The node of a cluster that has this name, id or address.
 pub(super) fn find<'a>(cluster: &'a ClusterFacts, name: &str) -> Result<&'a Listed, Problem> {
-    let wrong = |why: String| Problem::Parameter { name: "node", why };
+    let wrong = |why: String| Problem::Invalid { why };
     let is_meant =
         |it: &&Listed| [&*it.name, &*hex(it.id.0), &*it.advertised.links].contains(&name);
     let meant: Vec<_> = cluster.nodes.iter().filter(is_meant).collect();
     match meant[..] {
         [meant] => Ok(meant),
-        [] => Err(wrong(format!("is none of the cluster: {name}"))),
+        [] => Err(wrong(format!(
+            "unknown node {name:?}; see `rollcall status`"
+        ))),
         _ => Err(wrong(format!(
-            "is the name of several: give the id of {name}"
+            "several nodes are named {name:?}; use the id or address from `rollcall status`"
         ))),
     }
 }

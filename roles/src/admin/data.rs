@@ -121,7 +121,7 @@ async fn write_entry(out: &mut Out, mut row: PublisherRow) {
 pub(super) async fn by_connection(node: &Rc<dyn Node>, asked: &Asked) -> Result<Response, Problem> {
     let body = params::json_body(asked.headers(), &asked.request.body)?;
     let wrong = || Problem::Body {
-        why: "must be an object of texts, {\"ip\":\"port\"}".into(),
+        why: "must be an object of strings, such as {\"ip\":\"port\"}".into(),
     };
     let pairs = body.as_object().ok_or_else(wrong)?.iter();
     let connections = pairs.map(|(left, right)| {

@@ -13,7 +13,7 @@ use rollcall_io::http::Response;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::node::{Node, Unanswered};
+use super::node::{Node, Unanswered, label};
 use super::reply::{JSON, Problem, json, typed};
 use super::session::{self, Kinds};
 use super::{data, json as shape, services};
@@ -108,10 +108,10 @@ pub(super) async fn datum_elsewhere(
     let nodes = node.cluster().map(|cluster| cluster.nodes);
     let nodes = nodes.into_iter().flatten();
     let has_it = nodes.filter(|it| row.holders().any(|holder| holder == it.id));
-    let has_it: Vec<_> = has_it.map(|it| address(&it)).collect();
+    let has_it: Vec<_> = has_it.map(|it| label(&it)).collect();
     let why = format!(
-        "{id} lies on {}, and none of them answers",
-        has_it.join(" and ")
+        "no node that stores {id} is responding: {}",
+        has_it.join(", ")
     );
     Err(Problem::Unavailable { why })
 }
@@ -119,12 +119,8 @@ pub(super) async fn datum_elsewhere(
 fn silent(other: &Listed) -> Unanswered {
     Unanswered {
         core: None,
-        why: format!("{} does not tell what it has, retry", address(other)),
+        why: format!("node {} did not respond; retry", label(other)),
     }
-}
-
-fn address(node: &Listed) -> String {
-    format!("{} at {}", node.name, node.advertised.links)
 }
 
 /// Whether a node is among those that have a service.

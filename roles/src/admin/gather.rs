@@ -118,14 +118,14 @@ fn too_slow() -> Unanswered {
     let limit = limits::HTTP_ANSWER_MAX.as_secs();
     Unanswered {
         core: None,
-        why: format!("an answer may take {limit} s, as long as it was read"),
+        why: format!("the response was not produced and read within {limit} s"),
     }
 }
 
 fn one_at_a_time() -> Unanswered {
     Unanswered {
         core: None,
-        why: "one answer at a time may hold something so long, and another does: retry".to_owned(),
+        why: "another large response is in progress; retry".to_owned(),
     }
 }
 
@@ -135,19 +135,19 @@ pub(super) fn misunderstood(core: CoreId, answer: &Answer) -> Unanswered {
         Answer::Counts(_) => "counts",
         Answer::Publishers(_) => "publishers",
         Answer::Subscribers(_) => "subscribers",
-        Answer::Subscribed(_) => "what is subscribed to",
+        Answer::Subscribed(_) => "subscriptions",
         Answer::Configurators(_) => "configurators",
         Answer::DataInfoIds(_) => "ids",
         Answer::Datum(_) => "a datum",
         Answer::Datums(_) => "datums",
         Answer::Connections(_) => "connections",
         Answer::Stats(_) => "stats",
-        Answer::Busiest(_) => "what changes most",
+        Answer::Busiest(_) => "the busiest services",
         Answer::Parts(_) => "parts",
     };
     Unanswered {
         core: Some(core),
-        why: format!("told {variant} instead"),
+        why: format!("unexpected reply with {variant}"),
     }
 }
 
@@ -182,7 +182,7 @@ impl Out {
             let written = write(&mut out).await;
             let written = out.broken.take().map_or(written, Err);
             written.map_err(|unanswered| {
-                tracing::warn!(%unanswered, "an HTTP answer breaks off");
+                tracing::warn!(%unanswered, "HTTP response aborted");
                 Interrupted(unanswered.to_string())
             })?;
             out.sink.send(out.buffer.into()).await;

@@ -30,11 +30,11 @@ pub(super) async fn add(
 ) -> Result<Response, Problem> {
     let name = centers::name(asked)?;
     if name.contains(':') {
-        return Ok(reply::refused("a key's name has no colon"));
+        return Ok(reply::refused("a key name must not contain a colon"));
     }
     let Some(root) = &access.root else {
         return Ok(reply::refused(
-            "the nodes of this cluster share no secret from which keys could be made: set [cluster] secret_file",
+            "access keys are derived from the cluster secret, and this cluster has none; set [cluster] secret_file",
         ));
     };
     let known = Key::all(&node.meta());
@@ -44,13 +44,17 @@ pub(super) async fn add(
         let clients = gather::counts(node).await?.connections;
         if clients > 0 {
             return Ok(reply::refused(&format!(
-                "the first key shuts out whoever shows none, and {clients} clients are here: first give those their rights, under the name \
-                 {ANONYMOUS}, or say --anyway"
+                "adding the first key locks out clients without a key, and {clients} clients are connected; first add a key named \
+                 {ANONYMOUS} with their permissions, or pass --anyway"
             )));
         }
     }
     if known.len() >= limits::ACCESS_KEYS_MAX && !known.contains_key(name) {
-        return Ok(reply::refused("there are as many keys as may be"));
+        let why = format!(
+            "the limit of {} access keys is reached",
+            limits::ACCESS_KEYS_MAX
+        );
+        return Ok(reply::refused(&why));
     }
     let patterns = |of| {
         let texts = asked.params.value(of).unwrap_or_default().split(',');
@@ -87,7 +91,7 @@ pub(super) async fn add(
 pub(super) async fn remove(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
     let name = centers::name(asked)?;
     if Key::find(&node.meta(), name).is_none() {
-        return Ok(reply::refused("there is no key of that name"));
+        return Ok(reply::refused(&format!("unknown access key {name:?}")));
     }
     let data_info_id = Key::id(name);
     let remove = MetaCommand::Remove {

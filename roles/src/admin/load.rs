@@ -5,7 +5,7 @@ use rollcall_io::host;
 use rollcall_io::http::Response;
 use serde::{Deserialize, Serialize};
 
-use super::node::{Node, Unanswered};
+use super::node::{Node, Unanswered, label};
 use super::reply::{JSON, Problem, json, typed};
 use super::{Asked, Digest, cluster, gather};
 use crate::console::Survey;
@@ -48,7 +48,7 @@ pub(super) async fn show(node: &dyn Node, asked: &Asked) -> Result<Response, Pro
     let digest = Digest::Console(Survey::Load);
     let told = node.digest_of(meant.id, digest).await;
     let told = told.ok_or_else(|| Problem::Unavailable {
-        why: format!("{} does not tell how it does", meant.name),
+        why: format!("node {} did not respond", label(meant)),
     })?;
     Ok(typed(JSON, told))
 }

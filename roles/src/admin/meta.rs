@@ -107,7 +107,7 @@ pub(super) async fn turn(
 pub(super) async fn blacklist(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
     let text = std::str::from_utf8(&asked.request.body);
     let text = text.map_err(|_| Problem::Body {
-        why: "is not text".into(),
+        why: "is not valid UTF-8".into(),
     })?;
     let command = MetaCommand::Blacklist {
         blacklist: parse_blacklist(text)?,
@@ -133,17 +133,17 @@ fn parse_blacklist(text: &str) -> Result<Blacklist, Problem> {
             "FORBIDDEN_SUB_BY_PREFIX" => &mut blacklist.subscribers,
             other => {
                 return Err(wrong(format!(
-                    "knows FORBIDDEN_PUB and FORBIDDEN_SUB_BY_PREFIX, not {other}"
+                    "has the unknown list {other:?}; expected FORBIDDEN_PUB or FORBIDDEN_SUB_BY_PREFIX"
                 )));
             }
         };
         let matches = matches
             .as_object()
-            .ok_or_else(|| wrong(format!("{name} must be an object")))?;
+            .ok_or_else(|| wrong(format!("field {name} must be an object")))?;
         for (how, ips) in matches {
             if how != "IP_FULL" {
                 return Err(wrong(format!(
-                    "{name} can be matched by IP_FULL, not by {how}"
+                    "field {name} supports only IP_FULL, not {how}"
                 )));
             }
             list.extend(parse_ips(name, ips)?);
@@ -154,7 +154,7 @@ fn parse_blacklist(text: &str) -> Result<Blacklist, Problem> {
 
 fn parse_ips(name: &str, ips: &Value) -> Result<BTreeSet<IpAddr>, Problem> {
     let wrong = |what: &Value| Problem::Body {
-        why: format!("{name}.IP_FULL must list addresses, not {what}"),
+        why: format!("field {name}.IP_FULL must list IP addresses, not {what}"),
     };
     let parse = |ip: &Value| {
         let parsed = ip
@@ -186,7 +186,10 @@ impl Persistence {
             .keys()
             .find(|name| !PERSISTENCE_FIELDS.contains(&name.as_str()))
         {
-            let why = format!("has {}, not {unknown}", PERSISTENCE_FIELDS.join(", "));
+            let why = format!(
+                "has the unknown field {unknown:?}; expected {}",
+                PERSISTENCE_FIELDS.join(", ")
+            );
             return Err(Problem::Body { why });
         }
         let name = |name| {
@@ -212,7 +215,7 @@ fn text_field(fields: &Map<String, Value>, name: &'static str) -> Result<Option<
         Some(scalar @ (Value::Number(_) | Value::Bool(_))) => Ok(Some(scalar.to_string())),
         Some(_) => Err(Problem::Parameter {
             name,
-            why: "must be a text".into(),
+            why: "must be a string".into(),
         }),
     }
 }
@@ -226,7 +229,7 @@ fn version_field(fields: &Map<String, Value>) -> Result<i64, Problem> {
         .filter(|version| *version >= 0);
     version.ok_or_else(|| Problem::Parameter {
         name: "version",
-        why: format!("must be a whole number from 0 to 2^63 - 1, not {text}"),
+        why: format!("must be an integer from 0 to 2^63 - 1, not {text}"),
     })
 }
 

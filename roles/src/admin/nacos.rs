@@ -140,10 +140,14 @@ fn client(name: &str) -> Result<SocketAddr, Problem> {
     let address = parts.next().zip(parts.next());
     let address =
         address.and_then(|(port, ip)| Some((ip.parse::<IpAddr>().ok()?, port.parse().ok()?)));
-    address.map(SocketAddr::from).ok_or_else(|| Problem::Parameter {
-        name: "clientId",
-        why: format!("must be what a connection is called, such as 1700000000000_10.0.0.7_51234, not {name:?}"),
-    })
+    address
+        .map(SocketAddr::from)
+        .ok_or_else(|| Problem::Parameter {
+            name: "clientId",
+            why: format!(
+                "must be a connection id such as 1700000000000_10.0.0.7_51234, not {name:?}"
+            ),
+        })
 }
 
 fn is_of_nacos(row: &ConnectionRow) -> bool {
@@ -340,7 +344,7 @@ pub(super) async fn send_away(
             let most = needed("count")?.parse::<u64>();
             let most = most.map_err(|_| Problem::Parameter {
                 name: "count",
-                why: "must be how many clients stay here".into(),
+                why: "must be the number of clients to keep on this node".into(),
             })?;
             surplus(gather::counts(node).await?.connections, most as f64)
         }

@@ -249,6 +249,11 @@ pub struct ClusterFacts {
     pub commits: Times,
 }
 
+/// How messages refer to a node: `n3 (10.0.0.3:9610)`.
+pub(crate) fn label(node: &Listed) -> String {
+    format!("{} ({})", node.name, node.advertised.links)
+}
+
 /// Who has which slot, in numbers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SlotFacts {
@@ -282,8 +287,8 @@ pub struct Unanswered {
 impl fmt::Display for Unanswered {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.core {
-            Some(core) => write!(f, "core {} did not answer: {}", core.0, self.why),
-            None => write!(f, "not all cores answered: {}", self.why),
+            Some(core) => write!(f, "core {} did not respond: {}", core.0, self.why),
+            None => write!(f, "cannot complete the request: {}", self.why),
         }
     }
 }

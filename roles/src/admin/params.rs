@@ -28,7 +28,7 @@ impl Params {
     pub(crate) fn of_form(headers: &HeaderMap, body: &[u8]) -> Result<Self, Problem> {
         check_type(headers, "application/x-www-form-urlencoded")?;
         let body = std::str::from_utf8(body).map_err(|_| Problem::Body {
-            why: "is not text".into(),
+            why: "is not valid UTF-8".into(),
         })?;
         Ok(Self::of_query(Some(body)))
     }
@@ -124,7 +124,7 @@ pub(super) fn ip(name: &'static str, text: &str) -> Result<IpAddr, Problem> {
         .map(|ip| ip.to_canonical())
         .map_err(|_| Problem::Parameter {
             name,
-            why: format!("must be addresses, not {text:?}"),
+            why: format!("must list IP addresses, not {text:?}"),
         })
 }
 
@@ -141,10 +141,15 @@ pub(super) fn ips(name: &'static str, text: &str) -> Result<Vec<IpAddr>, Problem
 pub(super) fn app(name: &'static str, text: &str) -> Result<Name, Problem> {
     let wrong = |why: String| Err(Problem::Parameter { name, why });
     match text.trim() {
-        "" => wrong("must name an application; without it all at an address are meant".into()),
+        "" => {
+            wrong("must name an application; omit it to select all clients at the address".into())
+        }
         app if app.len() > limits::NAME_BYTES_MAX => {
             let limit = limits::NAME_BYTES_MAX;
-            wrong(format!("may have {limit} bytes, not {}", app.len()))
+            wrong(format!(
+                "must be at most {limit} bytes long, not {}",
+                app.len()
+            ))
         }
         app => Ok(app.into()),
     }
@@ -156,7 +161,7 @@ pub(super) fn bounded<T>(name: &'static str, items: Vec<T>) -> Result<Vec<T>, Pr
     match items.len() > limit {
         true => Err(Problem::Parameter {
             name,
-            why: format!("may list {limit} addresses, not {}", items.len()),
+            why: format!("must list at most {limit} addresses, not {}", items.len()),
         }),
         false => Ok(items),
     }

@@ -59,6 +59,7 @@ pub(crate) enum Problem {
     NotAcceptable { makes: &'static [&'static str] },
     UnsupportedType { takes: &'static str },
     Parameter { name: &'static str, why: String },
+    Invalid { why: String },
     Body { why: String },
     Unauthorized { why: &'static str },
     Forbidden { why: &'static str },
@@ -81,7 +82,9 @@ impl Problem {
             Self::MethodNotAllowed { .. } => StatusCode::METHOD_NOT_ALLOWED,
             Self::NotAcceptable { .. } => StatusCode::NOT_ACCEPTABLE,
             Self::UnsupportedType { .. } => StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            Self::Parameter { .. } | Self::Body { .. } => StatusCode::BAD_REQUEST,
+            Self::Parameter { .. } | Self::Invalid { .. } | Self::Body { .. } => {
+                StatusCode::BAD_REQUEST
+            }
             Self::Unauthorized { .. } => StatusCode::UNAUTHORIZED,
             Self::Forbidden { .. } => StatusCode::FORBIDDEN,
             Self::Misdirected { .. } => StatusCode::MISDIRECTED_REQUEST,
@@ -130,20 +133,26 @@ impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NotFound { path } => write!(f, "no such path on this port: {path}"),
-            Self::MethodNotAllowed { allow } => write!(f, "allowed methods: {allow}"),
-            Self::NotAcceptable { makes } => write!(f, "this path answers {}", makes.join(" or ")),
-            Self::UnsupportedType { takes } => write!(f, "the body must be {takes}"),
+            Self::MethodNotAllowed { allow } => {
+                write!(f, "method not allowed; allowed methods: {allow}")
+            }
+            Self::NotAcceptable { makes } => write!(
+                f,
+                "this path returns {}; change the Accept header",
+                makes.join(" or ")
+            ),
+            Self::UnsupportedType { takes } => write!(f, "the Content-Type must be {takes}"),
             Self::Parameter { name, why } => write!(f, "parameter {name} {why}"),
-            Self::Body { why } => write!(f, "body: {why}"),
+            Self::Body { why } => write!(f, "request body {why}"),
             Self::Unauthorized { why } | Self::Forbidden { why } | Self::Misdirected { why } => {
                 f.write_str(why)
             }
             Self::TooOften { wait } => write!(
                 f,
-                "what was shown from this address was wrong too often: try again in {} s",
+                "too many failed authentication attempts from this address; try again in {} s",
                 wait.as_secs() + 1
             ),
-            Self::Unavailable { why } => f.write_str(why),
+            Self::Invalid { why } | Self::Unavailable { why } => f.write_str(why),
         }
     }
 }

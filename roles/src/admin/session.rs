@@ -78,7 +78,7 @@ pub(super) async fn by_connection(node: &Rc<dyn Node>, asked: &Asked) -> Result<
     let body = params::json_body(asked.headers(), &asked.request.body)?;
     let texts = serde_json::from_value::<Vec<String>>(body);
     let texts = texts.map_err(|_| Problem::Body {
-        why: "must be a list of texts ip:port".into(),
+        why: "must be a list of \"ip:port\" strings".into(),
     })?;
     let addresses = texts
         .iter()
@@ -234,7 +234,7 @@ pub(super) async fn data_info_ids_by_count(
 ) -> Result<Response, Problem> {
     let kinds = Kinds::of(&asked.capture)?;
     let place = node.whole_answer().ok_or_else(|| Problem::Unavailable {
-        why: "another such answer is being made, retry".into(),
+        why: "another large response is in progress; retry".into(),
     })?;
     let mut tally = Tally::default();
     tally.count(&**node, kinds).await?;

@@ -36,7 +36,7 @@ const PURPOSE: &str = "rollcall console";
 /// Whose ticket it is that stands for `[admin] token`: no key has this name.
 const OF_TOKEN: &str = "";
 
-const WRONG: &str = "that secret is wrong";
+const WRONG: &str = "invalid token or access key";
 
 /// Makes tickets, and knows them again.
 pub(super) struct Tickets {
@@ -200,7 +200,7 @@ fn check_page(head: &RequestHead) -> Result<(), Problem> {
     match is_of_our_page(head) {
         true => Ok(()),
         false => Err(Problem::Forbidden {
-            why: "that form is not of a page of this node",
+            why: "cross-origin form rejected; submit it from the console of this node",
         }),
     }
 }

@@ -76,7 +76,11 @@ pub(super) async fn change_peers(node: &dyn Node, asked: &Asked) -> Result<Respo
         match cluster.nodes.iter().find(|it| host(it) == address) {
             Some(found) if !found.roles.meta => added.push(found.id),
             Some(_) => {}
-            None => return Ok(reply::refused(&format!("no node is at {address}"))),
+            None => {
+                return Ok(reply::refused(&format!(
+                    "no node has the address {address}"
+                )));
+            }
         }
     }
     for listed in cluster.nodes.iter().filter(|listed| listed.roles.meta) {
@@ -165,7 +169,7 @@ fn listed(asked: &Asked) -> Result<Result<Vec<String>, Response>, Problem> {
 fn alone(wanted: &[String]) -> Response {
     match wanted {
         [_] => reply::success(),
-        _ => reply::refused("this node is alone: start it and the others with --meta"),
+        _ => reply::refused("this node is not part of a cluster; start all nodes with --meta"),
     }
 }
 

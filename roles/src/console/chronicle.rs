@@ -13,7 +13,7 @@ use rollcall_core::stats::Stats;
 use rollcall_io::executor::rt;
 
 use super::figures;
-use crate::admin::{ClusterFacts, Node, Phase, stats};
+use crate::admin::{ClusterFacts, Node, Phase, label, stats};
 
 /// All of it; the oldest goes first.
 #[derive(Default)]
@@ -137,7 +137,7 @@ impl Seen {
         let nodes = cluster.nodes.iter();
         let slots = cluster.slots.as_ref();
         Self {
-            nodes: nodes.map(|node| (node.id, node.name.to_string())).collect(),
+            nodes: nodes.map(|node| (node.id, label(node))).collect(),
             leaving: slots.map_or_else(BTreeSet::new, |it| it.leaving.iter().copied().collect()),
             leader: cluster.leader,
             moving: slots.map_or(0, |slots| slots.moving),
@@ -150,33 +150,33 @@ impl Seen {
         let mut happened = Vec::new();
         let name = |id: &NodeId| {
             let known = later.nodes.get(id).or_else(|| self.nodes.get(id));
-            known.map_or_else(|| format!("{:016x}", id.0), String::clone)
+            known.map_or_else(|| format!("with id {:016x}", id.0), String::clone)
         };
         let come = later.nodes.keys().filter(|id| !self.nodes.contains_key(id));
-        happened.extend(come.map(|id| format!("{} joined", name(id))));
+        happened.extend(come.map(|id| format!("Node {} joined", name(id))));
         let gone = self.nodes.keys().filter(|id| !later.nodes.contains_key(id));
-        happened.extend(gone.map(|id| format!("{} left", name(id))));
+        happened.extend(gone.map(|id| format!("Node {} left", name(id))));
         let drained = later.leaving.difference(&self.leaving);
-        happened.extend(drained.map(|id| format!("{} hands over all that it keeps", name(id))));
+        happened.extend(drained.map(|id| format!("Node {} is draining", name(id))));
         // That nobody leads is among the troubles.
         if let Some(leader) = later.leader.filter(|_| later.leader != self.leader) {
-            happened.push(format!("{} leads the meta nodes", name(&leader)));
+            happened.push(format!("Node {} is the Raft leader", name(&leader)));
         }
         match (self.moving, later.moving) {
             (0, 1..) => happened.push(format!(
-                "{} slots began to move",
+                "Rebalancing started: {} slots to move",
                 figures::count(later.moving as u64)
             )),
-            (1.., 0) => happened.push("all slots are where they should be".to_owned()),
+            (1.., 0) => happened.push("Rebalancing finished".to_owned()),
             _ => {}
         }
         if later.is_draining && !self.is_draining {
-            happened.push("this node hands its clients over".to_owned());
+            happened.push("This node is stopping and moving its clients to other nodes".to_owned());
         }
         let begun = later.troubles.difference(&self.troubles);
         happened.extend(begun.cloned());
         let over = self.troubles.difference(&later.troubles);
-        happened.extend(over.map(|trouble| format!("over: {trouble}")));
+        happened.extend(over.map(|trouble| format!("Resolved: {trouble}")));
         happened
     }
 }
@@ -210,11 +210,11 @@ mod tests {
         let told = chronicle.events.iter();
         let told: Vec<_> = told.map(|event| (event.at_ms, &*event.what)).collect();
         let expected = [
-            (2, "n2 joined"),
-            (2, "7 slots began to move"),
-            (4, "n1 left"),
-            (4, "n2 leads the meta nodes"),
-            (4, "all slots are where they should be"),
+            (2, "Node n2 joined"),
+            (2, "Rebalancing started: 7 slots to move"),
+            (4, "Node n1 left"),
+            (4, "Node n2 is the Raft leader"),
+            (4, "Rebalancing finished"),
         ];
         assert_eq!(told, expected);
     }

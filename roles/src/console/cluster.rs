@@ -7,7 +7,7 @@ use rollcall_core::meta::cluster::Node as Listed;
 use rollcall_core::query::Counts;
 
 use super::{Visit, figures, plot};
-use crate::admin::{ClusterFacts, Node, SlotFacts};
+use crate::admin::{ClusterFacts, Node, SlotFacts, label};
 
 /// A node, and what it serves if it told.
 pub(super) type Counted<'a> = (&'a Listed, Option<Counts>);
@@ -37,7 +37,7 @@ pub(super) fn faults(cluster: &ClusterFacts, nodes: &[Counted<'_>]) -> Vec<Strin
     let silent = nodes
         .iter()
         .filter(|(_, counts)| counts.is_none() && cluster.health.is_some());
-    let silent = silent.map(|(node, _)| format!("{} does not answer", node.name));
+    let silent = silent.map(|(node, _)| format!("node {} is not responding", label(node)));
     gone.chain(silent).collect()
 }
 
@@ -46,9 +46,9 @@ pub(super) fn show(visit: &Visit<'_>, cluster: &ClusterFacts, nodes: &[Counted<'
         h2 { "Nodes " span.soft { (nodes.len()) } }
         div.wide { table {
             thead { tr {
-                th scope="col" { "Node" } th scope="col" { "Roles" } th scope="col" { "Zone" }
+                th scope="col" { "Node" } th scope="col" { "Address" } th scope="col" { "Roles" } th scope="col" { "Zone" }
                 th.number scope="col" { "Clients" } th.number scope="col" { "Publishers" } th.number scope="col" { "Subscribers" }
-                th.number scope="col" { "Slots" } th.number scope="col" { "Copies" } th scope="col" { "Version" }
+                th.number scope="col" { "Slots" } th.number scope="col" { "Replicas" } th scope="col" { "Version" }
             } }
             tbody { @for (listed, counts) in nodes { (row(cluster, listed, counts.as_ref())) } }
         } }
@@ -68,31 +68,32 @@ fn row(cluster: &ClusterFacts, listed: &Listed, counts: Option<&Counts>) -> Mark
     html! { tr {
         th scope="row" {
             (listed.name)
-            @if listed.id == cluster.node { " " span.badge { "this" } }
-            @if cluster.leader == Some(listed.id) { " " span.badge { "leads" } }
-            @if is_leaving { " " span.badge { "drained" } }
-            @if counts.is_none() { " " span.badge.lacking { "silent" } }
+            @if listed.id == cluster.node { " " span.badge { "this node" } }
+            @if cluster.leader == Some(listed.id) { " " span.badge { "leader" } }
+            @if is_leaving { " " span.badge { (if owned + copied == 0 { "drained" } else { "draining" }) } }
+            @if counts.is_none() { " " span.badge.lacking { "no response" } }
         }
+        td { (listed.advertised.links) }
         td { (listed.roles.to_string().replace(',', ", ")) }
         td { (listed.zone) }
         td.number data-label="clients" { (count(|it| it.connections)) }
         td.number data-label="publishers" { (count(|it| it.publishers)) }
         td.number data-label="subscribers" { (count(|it| it.subscribers)) }
         td.number data-label="slots" { (figures::count(owned as u64)) }
-        td.number data-label="copies" { (figures::count(copied as u64)) }
+        td.number data-label="replicas" { (figures::count(copied as u64)) }
         td.soft { (listed.version) }
     } }
 }
 
 fn show_slots(visit: &Visit<'_>, slots: &SlotFacts) -> Markup {
     let unsettled = [
-        (slots.moving, "are to have another owner"),
+        (slots.moving, "slots are moving to another node"),
         (
             slots.incomplete,
-            "have an owner that has not got everything yet",
+            "slots have a new owner that is still loading; their pushes are delayed",
         ),
-        (slots.not_level, "have a copy that is not level yet"),
-        (slots.short, "have fewer copies than they could"),
+        (slots.not_level, "slots have a replica catching up"),
+        (slots.short, "slots are under-replicated"),
     ];
     let some = unsettled.iter().filter(|(count, _)| *count > 0);
     let worst = unsettled
@@ -103,9 +104,9 @@ fn show_slots(visit: &Visit<'_>, slots: &SlotFacts) -> Markup {
     html! {
         h2 { "Slots " span.soft { (figures::count(slots.count as u64)) } }
         (plot::share(slots.count - worst.min(slots.count), slots.count))
-        @if worst == 0 { p { "Each is where it should be, on " (slots.copies) " nodes." } }
+        @if worst == 0 { p { "All slots are balanced and in sync. Replication factor: " (slots.copies) "." } }
         @else { ul { @for (count, what) in some { li { b { (figures::count(*count as u64)) } " " (what) } } } }
-        @if visit.node.meta().are_slots_kept() { p.notice { "An operator has paused moves." } }
+        @if visit.node.meta().are_slots_kept() { p.notice { "Rebalancing is paused by an operator." } }
     }
 }
 
@@ -122,17 +123,17 @@ fn meta(cluster: &ClusterFacts) -> Markup {
     let health = cluster.health.as_ref();
     let disk = health.and_then(|health| average(health.disk.total, health.disk.count));
     html! {
-        h2 { "Meta nodes" }
+        h2 { "Meta nodes (Raft)" }
         dl.pairs {
-            div { dt { "Leader" } dd { (cluster.leader.map_or("nobody", name)) } }
+            div { dt { "Leader" } dd { (cluster.leader.map_or("none", name)) } }
             @if let Some(health) = health {
-                div { dt { "Vote" } dd { (health.voters.iter().map(|id| name(*id)).collect::<Vec<_>>().join(", ")) } }
+                div { dt { "Voters" } dd { (health.voters.iter().map(|id| name(*id)).collect::<Vec<_>>().join(", ")) } }
                 div { dt { "Term" } dd { (figures::count(health.term)) } }
-                div { dt { "Written, applied" } dd { (figures::count(health.written)) ", " (figures::count(health.applied)) } }
+                div { dt { "Log index (last, applied)" } dd { (figures::count(health.written)) ", " (figures::count(health.applied)) } }
             }
-            @if let Some(commit) = commit { div { dt { "A command takes" } dd { (figures::latency(commit)) } } }
-            @if let Some(disk) = disk { div { dt { "A write takes" } dd { (figures::latency(disk)) } } }
-            div { dt { "Changes of nodes and slots" } dd { (figures::count(cluster.epoch)) } }
+            @if let Some(commit) = commit { div { dt { "Mean commit time" } dd { (figures::latency(commit)) } } }
+            @if let Some(disk) = disk { div { dt { "Mean log write time" } dd { (figures::latency(disk)) } } }
+            div { dt { "Cluster epoch" } dd { (figures::count(cluster.epoch)) } }
         }
     }
 }

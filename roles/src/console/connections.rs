@@ -141,14 +141,14 @@ pub(super) async fn page(visit: &Visit<'_>) -> Markup {
         h1 { "Connections " span.soft { (figures::count(count)) } }
         (search(&wanted, &fields))
         (parts::silent(&told.silent))
-        @if rows.is_empty() { p.none { "No such client is connected." } } @else {
+        @if rows.is_empty() { p.none { "No matching connections." } } @else {
             div.wide { table {
                 thead { tr {
                     th scope="col" { "Client" } th scope="col" { "Application" } th scope="col" { "Zone" }
-                    th scope="col" { "Speaks" } th.number scope="col" { "Publishes" } th.number scope="col" { "Subscribes" }
-                    th.number scope="col" { "Sent" } th scope="col" { "Since" }
+                    th scope="col" { "Protocol" } th.number scope="col" { "Publishers" } th.number scope="col" { "Subscribers" }
+                    th.number scope="col" { "Sent" } th scope="col" { "Connected" }
                     @if is_of_cluster { th scope="col" { "Node" } }
-                    @if visit.visitor.operates { th scope="col" { span.unseen { "Take off or on" } } }
+                    @if visit.visitor.operates { th scope="col" { span.unseen { "Actions" } } }
                 } }
                 tbody { @for (address, (node, connection)) in &rows {
                     (row(visit, *address, connection, is_of_cluster.then_some(&**node)))
@@ -165,8 +165,8 @@ fn search(wanted: &Wanted, fields: &[(&str, String); 4]) -> Markup {
         label { span { "Address" } input name="address" value=(address) placeholder="10.0."; }
         label { span { "Application" } input name="app" value=(app); }
         label { span { "Zone" } input name="zone" value=(zone); }
-        label { span { "Speaks" } select name="protocol" {
-            option value="" { "anything" }
+        label { span { "Protocol" } select name="protocol" {
+            option value="" { "Any" }
             @for (protocol, called) in PROTOCOLS {
                 option value=(protocol) selected[wanted.protocol == protocol] { (called) }
             }
@@ -184,7 +184,7 @@ fn row(visit: &Visit<'_>, address: SocketAddr, row: &ConnectionRow, node: Option
     let is_off = sides.map(|side| operators.is_client_off(side, address.ip(), app));
     let is_off = is_off.contains(&true);
     html! { tr {
-        th scope="row" { (address) @if is_off { " " span.badge { "off" } } }
+        th scope="row" { (address) @if is_off { " " span.badge { "disabled" } } }
         td { (app) }
         td { (row.zone.as_deref().unwrap_or_default()) }
         td title=[library] { (protocol.map_or(&*row.protocol, |(_, called)| called)) }
@@ -199,7 +199,7 @@ fn row(visit: &Visit<'_>, address: SocketAddr, row: &ConnectionRow, node: Option
             @let is_whole = operators.clients_off().any(|off| off.client.ip == address.ip());
             @let app = if is_whole { "" } else { app };
             a href=(link(deed.path(), &[("ips", &address.ip().to_string()), ("app", app)])) {
-                (if is_off { "Take on…" } else { "Take off…" }) span.unseen { " " (address) }
+                (if is_off { "Enable…" } else { "Disable…" }) span.unseen { " " (address) }
             }
         } }
     } }

@@ -39,40 +39,42 @@ impl Deed {
 
     fn question(self) -> &'static str {
         match self {
-            Self::TakeOff => "Take clients off?",
-            Self::TakeOn => "Take clients on again?",
-            Self::StopPushing => "Stop pushing?",
-            Self::PushAgain => "Push again?",
-            Self::PauseMoves => "Keep slots where they are?",
-            Self::ResumeMoves => "Let slots move again?",
+            Self::TakeOff => "Disable clients?",
+            Self::TakeOn => "Enable clients?",
+            Self::StopPushing => "Stop pushes?",
+            Self::PushAgain => "Resume pushes?",
+            Self::PauseMoves => "Pause rebalancing?",
+            Self::ResumeMoves => "Resume rebalancing?",
         }
     }
 
     fn means(self) -> &'static str {
         match self {
             Self::TakeOff => {
-                "What they have registered goes at once, and what they register counts for nothing until they are taken on again, on all nodes."
+                "Their registrations are removed immediately, on all nodes. New registrations are ignored until you enable the clients again."
             }
-            Self::TakeOn => "They connect anew and register what they had.",
+            Self::TakeOn => "The clients reconnect and register again.",
             Self::StopPushing => {
-                "From then on no subscriber is told of any change: whoever dies stays in all lists. Registrations are taken as before."
+                "Subscribers receive no updates, so failed providers stay in their lists. Registrations are still accepted."
             }
-            Self::PushAgain => "Every subscriber is told what changed meanwhile.",
+            Self::PushAgain => {
+                "Subscribers receive the current list of every service that changed while pushes were stopped."
+            }
             Self::PauseMoves => {
-                "No slot goes to another node, for as long as it has two copies. What a node keeps stays there."
+                "Slots stay on their current nodes as long as they have at least two replicas."
             }
-            Self::ResumeMoves => "Slots go where they should be.",
+            Self::ResumeMoves => "Slots move between nodes until they are balanced.",
         }
     }
 
     fn answer(self) -> &'static str {
         match self {
-            Self::TakeOff => "Take them off",
-            Self::TakeOn => "Take them on",
-            Self::StopPushing => "Stop pushing",
-            Self::PushAgain => "Push again",
-            Self::PauseMoves => "Keep them",
-            Self::ResumeMoves => "Let them move",
+            Self::TakeOff => "Disable clients",
+            Self::TakeOn => "Enable clients",
+            Self::StopPushing => "Stop pushes",
+            Self::PushAgain => "Resume pushes",
+            Self::PauseMoves => "Pause rebalancing",
+            Self::ResumeMoves => "Resume rebalancing",
         }
     }
 
@@ -113,7 +115,7 @@ pub(super) async fn ask(visit: &Visit<'_>, deed: Deed) -> Result<Markup, Problem
                     @if !ips.is_empty() { input type="hidden" name="ips" value=(ips); }
                     @if !app.is_empty() { input type="hidden" name="app" value=(app); }
                     button.grave[deed.is_grave()] { (deed.answer()) }
-                    a.button.quiet href="/console/operators" { "Leave it" }
+                    a.button.quiet href="/console/operators" { "Cancel" }
                 }
             } @else { (parts::lacks_right(visit)) }
         }
@@ -138,7 +140,7 @@ pub(crate) fn done(outcome: Result<Response, Problem>) -> Response {
     match response.extensions().get::<Came>() {
         Some(Came::Refused(why)) => page_alone(
             StatusCode::CONFLICT,
-            "It was not done",
+            "Change rejected",
             &html! { p { (why) } },
         ),
         Some(Came::Met(met)) => redirect(&format!("/console/operators?met={met}")),

@@ -98,7 +98,7 @@ async function look() {
     try {
       say((await refresh()) ? 'live' : 'paused', 'live');
     } catch {
-      say('not reached', 'lost');
+      say('disconnected', 'lost');
     }
   }
   setTimeout(look, live.dataset.every * 1000);

@@ -18,7 +18,7 @@ pub(super) fn page(visit: &Visit<'_>) -> Markup {
     let operators = visit.node.meta();
     let met = visit.value("met").and_then(|met| met.parse().ok());
     html! {
-        h1 { "Operators" }
+        h1 { "Admin" }
         @if let Some(met) = met { (parts::done(met)) }
         (pane("Switches", None, &switches(visit, &operators)))
         (off(visit, &operators))
@@ -26,7 +26,7 @@ pub(super) fn page(visit: &Visit<'_>) -> Markup {
         (keys(&operators))
         (centers(visit, &operators))
         (provided(&operators))
-        (pane("Changed here lately", None, &changes(visit)))
+        (pane("Recent changes on this node", None, &changes(visit)))
     }
 }
 
@@ -43,15 +43,11 @@ fn switches(visit: &Visit<'_>, operators: &MetaState) -> Markup {
     let turn = |is_on, [off, on]: [Deed; 2]| Some(if is_on { off } else { on });
     let pushing = turn(pushes, [Deed::StopPushing, Deed::PushAgain]);
     let moving = turn(moves, [Deed::PauseMoves, Deed::ResumeMoves]);
-    let renews = "Session nodes tell owners what these should hold";
-    let expires = "Publishers go whose session node is gone";
+    let renews = "Check session nodes against data nodes and repair differences";
+    let expires = "Remove the publishers of a failed session node";
     let rows = [
-        ("Changes are pushed to subscribers", pushes, pushing),
-        (
-            "Slots move to the nodes that should have them",
-            moves,
-            moving,
-        ),
+        ("Push changes to subscribers", pushes, pushing),
+        ("Rebalance slots between nodes", moves, moving),
         (renews, is_on(Switch::SessionRenew), None),
         (expires, is_on(Switch::DatumExpire), None),
     ];
@@ -63,8 +59,8 @@ fn switches(visit: &Visit<'_>, operators: &MetaState) -> Markup {
                 a href=(deed.path()) { (if is_on { "Turn off…" } else { "Turn on…" }) span.unseen { " " (what) } }
             }
         } } }
-        @if let Some(copies) = operators.copies() { p.soft { "Each service is kept on " (copies) " nodes." } }
-        @if operators.is_shutdown_requested() { p.notice { "Sessions were asked to stop." } }
+        @if let Some(copies) = operators.copies() { p.soft { "Replication factor: " (copies) "." } }
+        @if operators.is_shutdown_requested() { p.notice { "A shutdown of the session nodes was requested." } }
     }
 }
 
@@ -77,30 +73,30 @@ fn off(visit: &Visit<'_>, operators: &MetaState) -> Markup {
         @if all.is_empty() { p.none { "None." } } @else { (clients_off(visit, shown)) }
         @if visit.visitor.operates { form.search action=(Deed::TakeOff.path()) {
             label { span { "Address" } input name="ips" required placeholder="10.0.0.7"; }
-            label { span { "Only its application" } input name="app"; }
-            button { "Take off…" }
+            label { span { "Application (optional)" } input name="app"; }
+            button { "Disable…" }
         } } @else { (parts::lacks_right(visit)) }
     };
-    pane("Clients that are off", Some(all.len()), &content)
+    pane("Disabled clients", Some(all.len()), &content)
 }
 
 fn clients_off(visit: &Visit<'_>, shown: &[(&str, &OffSince)]) -> Markup {
     html! { div.wide { table {
         thead { tr {
-            th scope="col" { "Address" } th scope="col" { "Application" } th scope="col" { "Counts for nothing" }
-            @if visit.visitor.operates { th scope="col" { span.unseen { "Take on" } } }
+            th scope="col" { "Address" } th scope="col" { "Application" } th scope="col" { "Disabled" }
+            @if visit.visitor.operates { th scope="col" { span.unseen { "Actions" } } }
         } }
         tbody { @for (app, off) in shown { tr {
             @let ip = off.client.ip.to_string();
             th scope="row" { (ip) }
             td { @if app.is_empty() { span.soft { "all" } } @else { (app) } }
             td { (match (off.client.publishers, off.client.subscribers) {
-                (true, true) => "all that it registers",
-                (true, false) => "what it publishes",
-                _ => "what it subscribes to",
+                (true, true) => "publishing and subscribing",
+                (true, false) => "publishing",
+                _ => "subscribing",
             }) }
             @if visit.visitor.operates { td {
-                a href=(link(Deed::TakeOn.path(), &[("ips", &ip), ("app", app)])) { "Take on…" span.unseen { " " (ip) " " (app) } }
+                a href=(link(Deed::TakeOn.path(), &[("ips", &ip), ("app", app)])) { "Enable…" span.unseen { " " (ip) " " (app) } }
             } }
         } } }
     } } }
@@ -108,8 +104,8 @@ fn clients_off(visit: &Visit<'_>, shown: &[(&str, &OffSince)]) -> Markup {
 
 fn blacklist(blacklist: &Blacklist) -> Markup {
     let sides = [
-        ("Forbidden to publish", &blacklist.publishers),
-        ("Forbidden to subscribe", &blacklist.subscribers),
+        ("Publisher blacklist", &blacklist.publishers),
+        ("Subscriber blacklist", &blacklist.subscribers),
     ];
     let sides = sides.iter().filter(|(_, addresses)| !addresses.is_empty());
     html! { @for (title, addresses) in sides {
@@ -121,9 +117,9 @@ fn blacklist(blacklist: &Blacklist) -> Markup {
 fn keys(operators: &MetaState) -> Markup {
     let keys = Key::all(operators);
     let content = html! {
-        @if keys.is_empty() { p.none { "None: whoever connects may publish and subscribe." } } @else { div.wide { table {
+        @if keys.is_empty() { p.none { "No access keys are defined." } } @else { div.wide { table {
             thead { tr {
-                th scope="col" { "Key" } th scope="col" { "Publishes" } th scope="col" { "Subscribes to" } th scope="col" { "May" }
+                th scope="col" { "Key" } th scope="col" { "May publish" } th scope="col" { "May subscribe to" } th scope="col" { "Admin role" }
             } }
             tbody { @for (name, key) in &keys { tr {
                 th scope="row" { (name) }
@@ -133,21 +129,21 @@ fn keys(operators: &MetaState) -> Markup {
             } } }
         } } }
     };
-    pane("Keys", Some(keys.len()), &content)
+    pane("Access keys", Some(keys.len()), &content)
 }
 
 fn centers(visit: &Visit<'_>, operators: &MetaState) -> Markup {
     let centers = Center::all(operators);
     let content = html! {
-        @if centers.is_empty() { p.none { "None is followed from " (visit.node.facts().data_center) "." } } @else { div.wide { table {
-            thead { tr { th scope="col" { "Data center" } th scope="col" { "Asked at" } } }
+        @if centers.is_empty() { p.none { "None. The local data center is " (visit.node.facts().data_center) "." } } @else { div.wide { table {
+            thead { tr { th scope="col" { "Data center" } th scope="col" { "Servers" } } }
             tbody { @for center in &centers { tr {
                 th scope="row" { (center.name) }
                 td { @for server in &center.servers { code { (server) } " " } }
             } } }
         } } }
     };
-    pane("Other data centers", Some(centers.len()), &content)
+    pane("Remote data centers", Some(centers.len()), &content)
 }
 
 /// Whether a value has a place of its own on this page.
@@ -170,19 +166,19 @@ fn provided(operators: &MetaState) -> Markup {
             summary { (id.data_id()) (parts::belongs(id)) span.soft { " " (figures::bytes(value.len() as u64)) } }
             pre { (value.chars().take(VALUE_SHOWN).collect::<String>()) }
         } }
-        @if values.len() > limits::CONSOLE_PARTIES_MAX { p.soft { "The first " (limits::CONSOLE_PARTIES_MAX) " of them." } }
+        @if values.len() > limits::CONSOLE_PARTIES_MAX { p.soft { "Showing the first " (limits::CONSOLE_PARTIES_MAX) "." } }
     };
-    pane("Provided data", Some(values.len()), &content)
+    pane("Persistent data", Some(values.len()), &content)
 }
 
 fn changes(visit: &Visit<'_>) -> Markup {
     let changes = &visit.chronicle.borrow().changes;
-    html! { @if changes.is_empty() { p.none { "Nothing since this node started. The log of each node has all of it." } } @else {
+    html! { @if changes.is_empty() { p.none { "None since this node started. Each node logs the changes made through it." } } @else {
         ol.events { @for change in changes.iter().rev() { li {
             span.when { (figures::ago(visit.now_ms, change.at_ms)) }
             span {
                 code { (change.path) } " " (change.asked) span.soft { " by " (change.by) }
-                @if let Some(why) = &change.refused { span.lacking { " not done: " (why) } }
+                @if let Some(why) = &change.refused { span.lacking { " rejected: " (why) } }
             }
         } } }
     } }

@@ -14,11 +14,11 @@ pub(crate) type Took = fn(&Stats) -> &Histogram;
 
 /// What happens to a change, one after the other, and how long it took until then from the stage before.
 pub(crate) const STAGES: [(&str, Took); 5] = [
-    ("change seen", |stats| &stats.push_change_to_notice),
-    ("list encoded", |stats| &stats.push_notice_to_body),
-    ("sent", |stats| &stats.push_body_to_socket),
-    ("acknowledged", |stats| &stats.push_socket_to_ack),
-    ("the whole way", |stats| &stats.push_total),
+    ("notification", |stats| &stats.push_change_to_notice),
+    ("encoding", |stats| &stats.push_notice_to_body),
+    ("sending", |stats| &stats.push_body_to_socket),
+    ("client ack", |stats| &stats.push_socket_to_ack),
+    ("end to end", |stats| &stats.push_total),
 ];
 
 /// `/console`.
@@ -63,16 +63,13 @@ fn health(
             .flat_map(|cluster| cluster::faults(cluster, nodes)),
     );
     if visit.node.meta().is_push_stopped() {
-        reasons.push("an operator has stopped pushing: no subscriber is told of any change".into());
+        reasons.push("pushes are stopped by an operator: subscribers receive no updates".into());
     }
     let (class, says) = match facts.phase {
-        Phase::Starting => (
-            "waits",
-            "This node waits for its cluster and serves nobody yet.",
-        ),
-        Phase::Draining => ("waits", "This node hands its clients over and stops."),
-        Phase::Serving if reasons.is_empty() => ("well", "All is well."),
-        Phase::Serving => ("ill", "Clients are served, and something is wrong."),
+        Phase::Starting => ("waits", "Starting: waiting for the cluster"),
+        Phase::Draining => ("waits", "Stopping: moving clients to other nodes"),
+        Phase::Serving if reasons.is_empty() => ("well", "Healthy"),
+        Phase::Serving => ("ill", "Degraded: still serving clients"),
     };
     let name = cluster.and_then(|cluster| {
         let mut nodes = cluster.nodes.iter();
@@ -83,7 +80,7 @@ fn health(
         p.verdict { (says) }
         @if !reasons.is_empty() { ul { @for reason in &reasons { li { (reason) } } } }
         p.soft {
-            @if let Some(node) = name { b { (node.name) } " in " b { (cluster.map_or("", |it| &it.name)) } " · " }
+            @if let Some(node) = name { "Node " b { (node.name) } " in cluster " b { (cluster.map_or("", |it| &it.name)) } " · " }
             (facts.data_center) " · " (facts.zone) " · " (facts.roles.to_string().replace(',', ", "))
             " · " (facts.cores) @if facts.cores == 1 { " core" } @else { " cores" }
             " · " (facts.runtime) " · up " (up) " · version " (env!("CARGO_PKG_VERSION"))
@@ -116,7 +113,7 @@ fn tiles(stats: &Stats, nodes: &[cluster::Counted<'_>]) -> Markup {
         ("Publishers", all.publishers, None),
         ("Subscribers", all.subscribers, None),
         (
-            "Services kept here",
+            "Services on this node",
             stats.datums,
             Some("/console/services"),
         ),
@@ -137,19 +134,19 @@ fn latency(stats: &Stats) -> Markup {
         .filter_map(|(_, times)| times.within(0.99))
         .max();
     html! {
-        h2 { "From a change to its subscribers" }
+        h2 { "Push latency" }
         @if let Some(longest) = longest { div.wide { table.latency {
             thead { tr {
-                th scope="col" { "Until" } th.number scope="col" { "Half within" } th.number scope="col" { "99 % within" }
+                th scope="col" { "Stage" } th.number scope="col" { "Median" } th.number scope="col" { "99th percentile" }
                 th.bars aria-hidden="true" {}
             } }
             tbody { @for (name, times) in stages { tr {
                 th scope="row" { (name) }
-                td.number data-label="half" { (time(times, 0.5)) }
-                td.number data-label="99 %" { (time(times, 0.99)) }
+                td.number data-label="median" { (time(times, 0.5)) }
+                td.number data-label="p99" { (time(times, 0.99)) }
                 td.bars aria-hidden="true" { (plot::bar(times.within(0.5), times.within(0.99), longest)) }
             } } }
-        } } } @else { p.none { "Nothing was pushed yet." } }
+        } } } @else { p.none { "No pushes yet." } }
     }
 }
 
@@ -162,7 +159,7 @@ fn time(times: &Histogram, part: f64) -> String {
 fn events(visit: &Visit<'_>) -> Markup {
     let chronicle = visit.chronicle.borrow();
     html! { @if !chronicle.events.is_empty() {
-        h2 { "What happened" }
+        h2 { "Recent events" }
         ol.events { @for event in chronicle.events.iter().rev() { li {
             span.when { (figures::ago(visit.now_ms, event.at_ms)) }
             span { (event.what) }

@@ -14,8 +14,8 @@ pub(super) fn live(every_seconds: u32, content: Markup) -> Markup {
 /// What came and went while the page is open; its script writes it.
 pub(super) fn diary() -> Markup {
     html! { section #diary hidden {
-        h2 { "Since you opened this page" }
-        p.none { "Nobody came or went." }
+        h2 { "Changes since you opened this page" }
+        p.none { "No changes yet." }
         ol.events role="log" {}
     } }
 }
@@ -48,18 +48,18 @@ pub(super) fn id_of(text: &str) -> DataInfoId {
 /// Who did not answer: nothing is left out in silence.
 pub(super) fn silent(nodes: &[Name]) -> Markup {
     html! { @if !nodes.is_empty() {
-        p.notice { "Not all is here: " (match nodes {
-            [one] if one.is_empty() => "this node did not answer in time.".to_owned(),
-            nodes => format!("{} did not answer in time.", nodes.join(", ")),
+        p.notice { "Incomplete results: " (match nodes {
+            [one] if one.is_empty() => "this node did not respond in time.".to_owned(),
+            nodes => format!("{} did not respond in time.", nodes.join(", ")),
         }) }
     } }
 }
 
 /// To the first page, and to the next.
 pub(super) fn pages(is_begun: bool, first: String, next: Option<String>) -> Markup {
-    html! { @if is_begun || next.is_some() { nav.pages aria-label="More rows" {
-        @if is_begun { a href=(first) { "From the beginning" } }
-        @if let Some(next) = next { a rel="next" href=(next) { "More" } }
+    html! { @if is_begun || next.is_some() { nav.pages aria-label="Pagination" {
+        @if is_begun { a href=(first) { "First page" } }
+        @if let Some(next) = next { a rel="next" href=(next) { "Next page" } }
     } } }
 }
 
@@ -67,10 +67,10 @@ pub(super) fn pages(is_begun: bool, first: String, next: Option<String>) -> Mark
 pub(super) fn lacks_right(visit: &Visit<'_>) -> Markup {
     let visitor = &visit.visitor;
     html! { p.soft {
-        @if visitor.is_signed_in { "Your key does not let you change anything." }
-        @else if visitor.can_sign_in { a href=(visit.sign_in()) { "Sign in" } " to change something." }
+        @if visitor.is_signed_in { "Your access key is read-only." }
+        @else if visitor.can_sign_in { a href=(visit.sign_in()) { "Sign in" } " to make changes." }
         @else {
-            "A browser changes nothing without a secret, and there is none: set " code { "[admin] token" } ", or make a key with "
+            "The console is read-only until a credential exists. Set " code { "[admin] token" } ", or create an access key with "
             code { "rollcall access add-key NAME --may operate" } "."
         }
     } }
@@ -79,6 +79,6 @@ pub(super) fn lacks_right(visit: &Visit<'_>) -> Markup {
 /// After a change.
 pub(super) fn done(met: u64) -> Markup {
     html! { p.notice.well role="status" {
-        "Done." @if met > 0 { " It met " (figures::count(met)) @if met == 1 { " client." } @else { " clients." } }
+        "Done." @if met > 0 { " " (figures::count(met)) @if met == 1 { " client affected." } @else { " clients affected." } }
     } }
 }

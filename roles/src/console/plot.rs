@@ -35,9 +35,9 @@ pub(super) fn lately(chronicle: &Chronicle, now: Option<&Sample>) -> Markup {
     let connected: Vec<_> = samples.iter().map(|it| it.connections as f64).collect();
     let connections = now.map(|now| figures::count(now.connections));
     html! { div.lately {
-        (line("Published", "a second", &published, publishes.map(figures::rate)))
-        (line("Pushed", "a second", &pushed, pushes.map(figures::rate)))
-        (line("Connected", "here", &connected, connections))
+        (line("Publish requests", "per second", &published, publishes.map(figures::rate)))
+        (line("Pushes", "per second", &pushed, pushes.map(figures::rate)))
+        (line("Connections", "on this node", &connected, connections))
     } }
 }
 
@@ -62,7 +62,7 @@ fn line(name: &str, unit: &str, values: &[f64], now: Option<String>) -> Markup {
     html! { figure {
         figcaption { (name) " " b { (now.as_deref().unwrap_or("–")) } " " span.soft { (unit) } }
         svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" role="img"
-            aria-label={ (name) ", at most " (most) } {
+            aria-label={ (name) ", peak " (most) } {
             line.ground x1="0" x2=(WIDTH) y1=(HEIGHT - 1.0) y2=(HEIGHT - 1.0) {}
             @if values.len() > 1 {
                 polygon points={ (format!("{left:.1},{HEIGHT} ")) (points) " " (WIDTH) "," (HEIGHT) } {}
@@ -88,7 +88,7 @@ pub(super) fn bar(half: Option<u64>, most: Option<u64>, longest: u64) -> Markup 
 /// A part of a whole.
 pub(super) fn share(part: usize, whole: usize) -> Markup {
     let part = part as f64 / whole.max(1) as f64 * 100.0;
-    html! { svg.share viewBox="0 0 100 2" preserveAspectRatio="none" role="img" aria-label={ (format!("{part:.0}")) " % settled" } {
+    html! { svg.share viewBox="0 0 100 2" preserveAspectRatio="none" role="img" aria-label={ (format!("{part:.0}")) " % balanced and in sync" } {
         rect.most x="0" y="0" height="2" width="100" {}
         rect.half x="0" y="0" height="2" width=(format!("{part:.2}")) {}
     } }

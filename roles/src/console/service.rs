@@ -114,10 +114,10 @@ pub(super) async fn page(visit: &Visit<'_>) -> Result<Markup, Problem> {
         (parts::live(2, html! {
             (parts::silent(&told.silent))
             p.facts {
-                span { b { (figures::count(whole.publishers)) } " publish" }
-                span { b { (figures::count(whole.subscribers)) } " subscribe" }
+                span { b { (figures::count(whole.publishers)) } " " (if whole.publishers == 1 { "publisher" } else { "publishers" }) }
+                span { b { (figures::count(whole.subscribers)) } " " (if whole.subscribers == 1 { "subscriber" } else { "subscribers" }) }
                 span { "changed " (services::changed(visit, whole.version)) }
-                @if let Some(keepers) = keepers(visit, &id) { span { "kept by " (keepers) } }
+                @if let Some(keepers) = keepers(visit, &id) { span { "stored on " (keepers) } }
             }
             (parties(visit, &PUBLISHERS, &whole.listed, (whole.publishers, is_all)))
             (parties(visit, &SUBSCRIBERS, &whole.consumers, (whole.subscribers, is_all)))
@@ -148,7 +148,7 @@ struct Side {
 
 const PUBLISHERS: Side = Side {
     title: "Publishers",
-    columns: ["Publishes", "Application"],
+    columns: ["Published data", "Application"],
     cells: |party| {
         let strings = html! {
             @for text in &party.says { code { (text) } }
@@ -164,12 +164,12 @@ const PUBLISHERS: Side = Side {
 
 const SUBSCRIBERS: Side = Side {
     title: "Subscribers",
-    columns: ["Application", "Sees"],
+    columns: ["Application", "Scope"],
     cells: |party| {
         let sees = match party.says.first().map(String::as_str) {
-            Some("zone") => "its zone",
-            Some("global") => "all data centers",
-            _ => "its data center",
+            Some("zone") => "zone",
+            Some("global") => "global",
+            _ => "data center",
         };
         [html! { (party.called()) }, html! { (sees) }]
     },
@@ -192,16 +192,16 @@ fn parties(
     let is_whole = is_all && count == shown.len() as u64;
     html! { section data-whole=[is_whole.then_some(side.title)] {
         h2 { (side.title) " " span.soft { (figures::count(count)) } }
-        @if shown.is_empty() { p.none { "Nobody." } } @else {
+        @if shown.is_empty() { p.none { "None." } } @else {
             div.wide { table data-diary=(side.title) {
                 thead { tr {
                     @for column in side.columns { th scope="col" { (column) } }
-                    th scope="col" { "Zone" } th scope="col" { "Connection" } th scope="col" { "Since" }
+                    th scope="col" { "Zone" } th scope="col" { "Connection" } th scope="col" { "Registered" }
                 } }
                 tbody { @for party in shown { (row(visit, side, party)) } }
             } }
         }
-        @if count > shown.len() as u64 { p.soft { "The first " (shown.len()) " of them." } }
+        @if count > shown.len() as u64 { p.soft { "Showing the first " (shown.len()) "." } }
     } }
 }
 

@@ -101,17 +101,17 @@ pub(super) async fn page(visit: &Visit<'_>) -> Markup {
     html! {
         h1 { "Services" }
         form.search role="search" {
-            label { span { "Part of the name" } input type="search" name="named" value=(named); }
+            label { span { "Name contains" } input type="search" name="named" value=(named); }
             button { "Search" }
         }
         (parts::silent(&told.silent))
         @if rows.is_empty() {
-            p.none { @if named.is_empty() { "Nobody publishes or subscribes to anything." } @else { "No service has “" (named) "” in its name." } }
+            p.none { @if named.is_empty() { "No services are registered." } @else { "No service has “" (named) "” in its name." } }
         } @else {
             div.wide { table {
                 thead { tr {
                     th scope="col" { "Service" } th.number scope="col" { "Publishers" }
-                    th.number scope="col" { "Subscribers" } th scope="col" { "Changed" }
+                    th.number scope="col" { "Subscribers" } th scope="col" { "Last change" }
                 } }
                 tbody { @for (id, listed) in &rows { (row(visit, id, *listed)) } }
             } }
@@ -129,8 +129,8 @@ fn row(visit: &Visit<'_>, id: &str, listed: Listed) -> Markup {
             a href=(link("/console/service", &[("id", id)])) { (parts::name(parsed.data_id())) }
             (parts::belongs(&parsed))
         }
-        td.number.lacking[listed.publishers == 0] data-label="publish" { (figures::count(listed.publishers)) }
-        td.number data-label="subscribe" { (figures::count(listed.clients)) }
+        td.number.lacking[listed.publishers == 0] data-label="publishers" { (figures::count(listed.publishers)) }
+        td.number data-label="subscribers" { (figures::count(listed.clients)) }
         td.soft { (changed(visit, listed.version)) }
     } }
 }

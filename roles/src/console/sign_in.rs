@@ -17,7 +17,7 @@ pub(super) fn page(visit: &Visit<'_>, why: Option<&str>) -> Markup {
                 label { span { "Secret" }
                     input type="password" name="secret" required autofocus autocomplete="current-password" aria-describedby="which";
                 }
-                p.soft #which { "The token of the configuration, or " code { "NAME:SECRET" } " of a key." }
+                p.soft #which { "Enter the " code { "[admin] token" } ", or an access key as " code { "NAME:SECRET" } "." }
                 button { "Sign in" }
             }
         } @else { (super::parts::lacks_right(visit)) }

@@ -18,34 +18,38 @@ pub(super) fn tell(text: &mut Exposition, cluster: &ClusterFacts) {
     };
     gauge(
         "cluster_epoch",
-        "How often the nodes of the cluster changed.",
+        "Cluster epoch. Increases when the membership or the slot table changes.",
         cluster.epoch,
     );
     gauge(
         "cluster_nodes",
-        "Nodes of the cluster.",
+        "Number of nodes in the cluster.",
         cluster.nodes.len() as u64,
     );
     gauge(
         "cluster_place",
-        "Up to where this node was told what is committed.",
+        "Index of the last committed Raft log entry that this node has received.",
         cluster.place,
     );
     gauge(
         "cluster_in_step",
-        "1 when this node is listed and knows what operators have set.",
+        "1 if this node is a cluster member and has the current admin settings.",
         cluster.is_in_step.into(),
     );
     gauge(
         "raft_has_leader",
-        "1 when a meta node leads.",
+        "1 if this node knows a Raft leader.",
         cluster.leader.is_some().into(),
     );
-    gauge("raft_leads", "1 when this node leads.", leads.into());
+    gauge(
+        "raft_leads",
+        "1 if this node is the Raft leader.",
+        leads.into(),
+    );
     tell_times(
         text,
         "cluster_commit_seconds",
-        "How long commands of this node took until they were committed and known here.",
+        "Time from proposing a Raft command on this node until it is committed and applied here.",
         cluster.commits,
     );
     if let Some(health) = &cluster.health {
@@ -58,22 +62,22 @@ fn tell_raft(text: &mut Exposition, health: &Health) {
     let gauges = [
         (
             "raft_term",
-            "The term that this meta node is in.",
+            "Current Raft term. Meta nodes only.",
             health.term,
         ),
         (
             "raft_written",
-            "The last place in the log of this meta node.",
+            "Index of the last Raft log entry. Meta nodes only.",
             health.written,
         ),
         (
             "raft_applied",
-            "The last place that this meta node has applied.",
+            "Index of the last applied Raft log entry. Meta nodes only.",
             health.applied,
         ),
         (
             "raft_broken",
-            "1 when this meta node takes no part until it is started again.",
+            "1 if Raft has failed on this node, which then needs a restart. Meta nodes only.",
             is_broken.into(),
         ),
     ];
@@ -84,7 +88,7 @@ fn tell_raft(text: &mut Exposition, health: &Health) {
     tell_times(
         text,
         "raft_disk_seconds",
-        "How long the medium of this meta node took for what it was given, until it was safe.",
+        "Raft log write and sync latency. Meta nodes only.",
         health.disk,
     );
 }
@@ -106,10 +110,14 @@ fn tell_slots(text: &mut Exposition, slots: &SlotFacts, here: NodeId) {
         ("short_of_copies", slots.short),
     ];
     let families = [
-        ("cluster_slots", "Slots of this node.", &of_node[..]),
+        (
+            "cluster_slots",
+            "Slots that this node owns (owned) or holds as a replica (copied).",
+            &of_node[..],
+        ),
         (
             "cluster_slots_unsettled",
-            "Slots of all nodes that are not yet as they shall be.",
+            "Slots in the cluster that are changing owner (moving), loading on a new owner (incomplete), have a replica catching up (not_level), or are under-replicated (short_of_copies).",
             &unsettled[..],
         ),
     ];

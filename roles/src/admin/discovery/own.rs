@@ -142,20 +142,20 @@ impl Warnings {
                 };
                 let advice = match unnamed {
                     Unnamed::ListensToItself => {
-                        "[session] listen serves this host only: set it to an address that clients reach, such as 0.0.0.0:9600, or set [node] advertise"
+                        "[session] listen is a loopback address: set it to an address that clients can reach, such as 0.0.0.0:9600, or set [node] advertise"
                     }
                     Unnamed::ListensElsewhere => {
-                        "[session] listen has no address where this client asked: set it to [::]:9600, or set [node] advertise"
+                        "[session] listen does not cover the interface that this client used: set it to [::]:9600, or set [node] advertise"
                     }
                 };
-                tracing::warn!(%peer, %local, %listen, unsaid, advice, "a client was told no server");
+                tracing::warn!(%peer, %local, %listen, unsaid, advice, "cannot offer this node to a client: no reachable Bolt address");
             }
             Ok(named) if named.host.contains(':') => {
                 let Some(unsaid) = self.unparsable.pass() else {
                     return;
                 };
-                let advice = "set [node] advertise to a host name, or give the interface an IPv4 address at which [session] listen listens";
-                tracing::warn!(%peer, %local, %listen, unsaid, advice, "a client was told an IPv6 address, which Java clients cannot parse");
+                let advice = "set [node] advertise to a host name, or add an IPv4 address to the interface and make [session] listen cover it";
+                tracing::warn!(%peer, %local, %listen, unsaid, advice, "discovery returned an IPv6 address, which Java clients cannot parse");
             }
             Ok(_) => {}
         }

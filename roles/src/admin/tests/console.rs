@@ -179,14 +179,22 @@ fn a_browser_changes_nothing_before_somebody_has_signed_in() {
         |cookie: &str| browser(&admin, cookie).post("/console/clients/off", "ips=10.0.0.7&app=pay");
 
     let asked = browser(&admin, "").get("/console/clients/off?ips=10.0.0.7&app=pay");
-    assert!(!asked.body.contains("Take them off"), "{}", asked.body);
+    assert!(
+        !asked.body.contains("Disable clients</button>"),
+        "{}",
+        asked.body
+    );
     assert_eq!(off("").status, StatusCode::FORBIDDEN);
     assert!(!node.is_off("10.0.0.7", "pay"));
 
     assert_eq!(sign_in(&admin, "another-horse-battery"), None);
     let cookie = sign_in(&admin, TOKEN).expect("the right secret");
     let asked = browser(&admin, &cookie).get("/console/clients/off?ips=10.0.0.7&app=pay");
-    assert!(asked.body.contains("Take them off"), "{}", asked.body);
+    assert!(
+        asked.body.contains("Disable clients</button>"),
+        "{}",
+        asked.body
+    );
     assert!(!node.is_off("10.0.0.7", "pay"), "it only asks");
 
     let done = off(&cookie);
@@ -194,7 +202,7 @@ fn a_browser_changes_nothing_before_somebody_has_signed_in() {
     assert!(node.is_off("10.0.0.7", "pay"));
     let page = browser(&admin, &cookie).get(done.headers["location"].to_str().expect("text"));
     for told in [
-        "It met 2 clients",
+        "2 clients affected",
         "/console/clients/off",
         "ips=10.0.0.7",
         "by token from 10.0.0.9",

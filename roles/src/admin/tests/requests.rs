@@ -24,7 +24,10 @@ fn a_wrong_method_is_405_with_the_right_ones() {
     for (seen, allow) in [(&put, "POST"), (&get, "POST"), (&post, "GET, HEAD")] {
         assert_eq!(seen.status, StatusCode::METHOD_NOT_ALLOWED);
         assert_eq!(seen.headers["allow"], allow);
-        assert_eq!(seen.json()["message"], format!("allowed methods: {allow}"));
+        assert_eq!(
+            seen.json()["message"],
+            format!("method not allowed; allowed methods: {allow}")
+        );
     }
     assert_eq!(
         (options.status, options.body.as_str()),

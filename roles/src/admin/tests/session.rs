@@ -215,7 +215,7 @@ fn a_silent_core_is_an_error_and_not_a_shorter_answer() {
     ] {
         let seen = port.get(path);
         assert_eq!(seen.status, StatusCode::SERVICE_UNAVAILABLE, "{path}");
-        assert_eq!(seen.json()["message"], "core 1 did not answer: it is busy");
+        assert_eq!(seen.json()["message"], "core 1 did not respond: it is busy");
     }
     assert_eq!(port.get("/api/servers/query").status, StatusCode::OK);
 }
