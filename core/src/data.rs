@@ -336,11 +336,13 @@ impl Data {
         let was = match shift {
             Shift::Unseen => return,
             Shift::HolderMoved { was, is } => {
+                self.count_if_awaited(data_info_id, &is);
                 self.touch(data_info_id, Some(&is.register_id));
                 self.journal.put_unseen(data_info_id, &is, Some(&was));
                 Some(was)
             }
             Shift::Shown { was, is } => {
+                self.count_if_awaited(data_info_id, &is);
                 self.stored.replace(was.as_deref(), Some(&is));
                 if was.is_none() {
                     self.keep(data_info_id);
@@ -553,9 +555,10 @@ impl Data {
             if self.is_told_later(&data_info_id) {
                 continue;
             }
-            let datum = self.datums.get_mut(&data_info_id);
-            let datum = datum.expect("a changed datum stays until it was told");
-            datum.notify(&data_info_id, out);
+            // An unused datum whose version cannot grow looks unchanged, and may be gone already.
+            if let Some(datum) = self.datums.get_mut(&data_info_id) {
+                datum.notify(&data_info_id, out);
+            }
         }
     }
 

@@ -34,7 +34,9 @@ pub struct Fence<'a> {
 impl Fence<'_> {
     /// What to do with what this node says.
     pub fn judge(&self, from: NodeId, parcel: &Parcel) -> Verdict {
-        let row = self.table.row(parcel.slot);
+        let Some(row) = self.table.find_row(parcel.slot) else {
+            return Verdict::Dropped;
+        };
         match &parcel.content {
             Content::ToData(_) | Content::Declare(_) => self.at_owner(row, from, parcel),
             Content::Digests(digests) if digests.are_of(parcel.slot) => {
@@ -357,5 +359,27 @@ mod tests {
             assert_eq!(said(Incarnation(5), COUNTER, PRESENT), Verdict::Dropped);
             assert_eq!(said(Incarnation(5), COUNTER, LATER), Verdict::Held);
         }
+    }
+
+    #[test]
+    fn a_message_about_a_slot_outside_the_table_is_dropped() {
+        for slot in [Slot(4), Slot(64), Slot(u16::MAX)] {
+            for content in [declare(), done(), steps()] {
+                assert_eq!(
+                    judged(OWNER, slot, COUNTER, LATER, content),
+                    Verdict::Dropped
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn the_largest_counter_is_not_taken_for_a_predecessor() {
+        let largest = Counter(u64::MAX);
+
+        assert_eq!(
+            judged(OTHER, GIVEN, largest, PRESENT, steps()),
+            Verdict::Dropped
+        );
     }
 }

@@ -362,6 +362,8 @@ pub const TOMBSTONES_NAME_BYTES_MAX: usize = 32 << 20;
 pub const GRACE: Duration = Duration::from_secs(15);
 /// Longest record of a journal. A frame, its text repeated through references, and a head for each string are less than three frames.
 pub const JOURNAL_RECORD_BYTES_MAX: usize = 4 * FRAME_BYTES_MAX;
+/// Largest data of one publisher, over any protocol: a journal record, less room for its names. A larger publisher is refused.
+pub const PUBLISHER_BYTES_MAX: usize = JOURNAL_RECORD_BYTES_MAX - (64 << 10);
 
 /// Versions of so much time are reserved ahead, so that a change never waits for the medium to know of it.
 pub const VERSIONS_RESERVED: Duration = Duration::from_secs(60);

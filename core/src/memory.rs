@@ -1,6 +1,6 @@
 //! What things take in memory, with their places in tables and what the allocator rounds up.
 //!
-//! Nothing is walked to tell it: counts are multiplied. `rollcall-bench box` holds the sum against what the kernel says, and `bench/MEMORY.md`
+//! Nothing is walked to tell it: counts are multiplied. `rollcall-bench box` holds the sum against what the kernel says, and `docs/architecture/memory.md`
 //! has the parts.
 
 use crate::publisher::{Publisher, Publishers};

@@ -2,6 +2,7 @@
 //!
 //! Inside a node nothing is wrapped: a session's home core and the owner's shard of a service are one core there, and learn of a table at once.
 
+mod consistency;
 mod stream;
 
 use serde::{Deserialize, Serialize};

@@ -267,13 +267,17 @@ pub struct Counts {
 impl Counts {
     /// Adds what another core holds.
     pub fn add(&mut self, other: &Self) {
-        self.connections += other.connections;
-        self.publishers += other.publishers;
-        self.subscribers += other.subscribers;
-        self.configurators += other.configurators;
-        self.datums += other.datums;
-        self.stored_publishers += other.stored_publishers;
-        self.awaiting_publishers += other.awaiting_publishers;
+        self.connections = self.connections.saturating_add(other.connections);
+        self.publishers = self.publishers.saturating_add(other.publishers);
+        self.subscribers = self.subscribers.saturating_add(other.subscribers);
+        self.configurators = self.configurators.saturating_add(other.configurators);
+        self.datums = self.datums.saturating_add(other.datums);
+        self.stored_publishers = self
+            .stored_publishers
+            .saturating_add(other.stored_publishers);
+        self.awaiting_publishers = self
+            .awaiting_publishers
+            .saturating_add(other.awaiting_publishers);
     }
 }
 
@@ -455,5 +459,18 @@ mod tests {
         assert!(contains("", ""));
         assert!(!contains("Echo", "echoes"));
         assert!(contains("服务", "务"));
+    }
+
+    #[test]
+    fn absurd_counts_from_a_peer_do_not_overflow() {
+        let largest = || Counts {
+            publishers: u64::MAX,
+            ..Counts::default()
+        };
+        let mut counts = largest();
+
+        counts.add(&largest());
+
+        assert_eq!(counts.publishers, u64::MAX);
     }
 }

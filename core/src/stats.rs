@@ -89,7 +89,7 @@ macro_rules! stats {
 
             /// Adds what another core counted.
             pub fn add(&mut self, other: &Self) {
-                $( $( self.$field += other.$field; )* )*
+                $( $( self.$field = self.$field.saturating_add(other.$field); )* )*
                 $( $( self.$time_field.add(&other.$time_field); )* )*
             }
         }
@@ -377,7 +377,7 @@ impl Histogram {
     /// Adds what another counted.
     pub fn add(&mut self, other: &Self) {
         for (mine, theirs) in self.counts.iter_mut().zip(other.counts) {
-            *mine += theirs;
+            *mine = mine.saturating_add(theirs);
         }
         self.sum_nanos = self.sum_nanos.saturating_add(other.sum_nanos);
     }
@@ -404,15 +404,15 @@ impl Histogram {
 
     /// How many times were at most the bound, for each of `BOUNDS` and then for all.
     pub fn cumulative(&self) -> impl Iterator<Item = u64> + '_ {
-        self.counts.iter().scan(0, |below, count| {
-            *below += count;
+        self.counts.iter().scan(0_u64, |below, count| {
+            *below = below.saturating_add(*count);
             Some(*below)
         })
     }
 
     /// How many times were counted.
     pub fn count(&self) -> u64 {
-        self.counts.iter().sum()
+        self.counts.into_iter().fold(0, u64::saturating_add)
     }
 
     /// All times together, in nanoseconds.
@@ -526,5 +526,20 @@ mod tests {
                 family.name
             );
         }
+    }
+
+    #[test]
+    fn absurd_numbers_from_a_peer_do_not_overflow() {
+        let mut stats = Stats {
+            publishers: u64::MAX,
+            ..Stats::default()
+        };
+        stats.push_total.counts.fill(u64::MAX);
+
+        stats.add(&stats.clone());
+
+        assert_eq!(stats.publishers, u64::MAX);
+        assert_eq!(stats.push_total.count(), u64::MAX);
+        assert_eq!(stats.push_total.cumulative().last(), Some(u64::MAX));
     }
 }

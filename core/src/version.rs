@@ -94,7 +94,7 @@ impl VersionClock {
     /// The next version of this ownership: whoever had the slot before gives none with its lowest bits.
     pub fn next_of(&mut self, ownership: u64, now: Now, clock_max: DatumVersion) -> DatumVersion {
         let by_clock = by_clock(now.wall_ms);
-        let by_order = (self.highest | OWNERSHIP_MASK) + 1;
+        let by_order = (self.highest | OWNERSHIP_MASK).saturating_add(1);
         let next = match by_clock < clock_max.0 {
             true => by_clock.max(by_order),
             false => by_order,
@@ -204,5 +204,15 @@ mod tests {
         clock.raise(DatumVersion::new(1 << 60));
 
         assert!(clock.next(at(EPOCH_MS), DatumVersion::MAX) > DatumVersion::new(1 << 60));
+    }
+
+    #[test]
+    fn versions_do_not_wrap_around_after_the_largest_floor() {
+        let mut clock = VersionClock::new(DatumVersion::MAX, 0);
+
+        assert_eq!(
+            clock.next(at(EPOCH_MS), DatumVersion::MAX),
+            DatumVersion::MAX
+        );
     }
 }

@@ -352,6 +352,9 @@ impl Data {
         let Some(cluster) = &mut self.cluster else {
             return;
         };
+        if !cluster.is_here(parcel.slot) || !parcel.is_consistent(cluster.table.count()) {
+            return;
+        }
         let fence = Fence {
             table: &cluster.table,
             me: cluster.place.me.node,
@@ -437,7 +440,8 @@ impl Data {
         let Some(cluster) = &mut self.cluster else {
             return;
         };
-        if table.epoch() <= cluster.table.epoch() {
+        // The slot count is fixed when the cluster is created, and all per-slot state is sized by it.
+        if table.epoch() <= cluster.table.epoch() || table.count() != cluster.table.count() {
             return;
         }
         let former = std::mem::replace(&mut cluster.table, table);

@@ -6,6 +6,7 @@ use crate::clients::Clients;
 use crate::limits;
 use crate::machine::{Instant, Now};
 use crate::names::{DataInfoId, RegisterId};
+use crate::publisher::Publisher;
 
 use super::awaiting::{Asking, Awaiting, End};
 use super::datum::Datum;
@@ -68,6 +69,18 @@ impl Data {
     /// How many publishers from before the restart await their client.
     pub fn awaiting(&self) -> usize {
         self.awaited
+    }
+
+    /// Counts a publisher without a client that becomes visible, so that its removal has something to subtract. Only a peer can cause this.
+    #[inline]
+    pub(super) fn count_if_awaited(&mut self, data_info_id: &DataInfoId, publisher: &Publisher) {
+        if publisher.awaits_client()
+            && let Some(datum) = self.datums.get_mut(data_info_id)
+        {
+            datum.awaiting += 1;
+            self.awaited += 1;
+            self.room.await_back(publisher.weight());
+        }
     }
 
     /// A publisher of this service need not be waited for any more.

@@ -1,6 +1,7 @@
 //! Any Hessian body as a tree: for tests, fuzzing and tools. The messages are read without it.
 
 use super::cursor::Scalar;
+use super::text::unit_at;
 use super::{Class, HessianError, Reader, Text, Writer};
 
 /// One Hessian value, borrowed from its body.
@@ -203,7 +204,7 @@ impl<'v> Encoder<'v, '_> {
             return Some(Ok(index));
         }
         self.tables.types.push(name);
-        Some(Err(String::from_utf8_lossy(name).into_owned()))
+        Some(Err(decode_name(name)))
     }
 
     fn object(&mut self, class: Class<'v>, fields: &'v [Value<'_>]) {
@@ -217,7 +218,7 @@ impl<'v> Encoder<'v, '_> {
                 .fields()
                 .map(|field| field.to_string_lossy())
                 .collect();
-            let name = String::from_utf8_lossy(class.name()).into_owned();
+            let name = decode_name(class.name());
             self.writer().class(&name, names.iter().map(AsRef::as_ref));
             self.tables.classes.push(class.name());
             self.tables.classes.len() - 1
@@ -225,6 +226,16 @@ impl<'v> Encoder<'v, '_> {
         self.writer().object(index);
         fields.iter().for_each(|field| self.value(field));
     }
+}
+
+/// Decodes a type or class name unit by unit. Read as UTF-8, each surrogate would become three characters, and the name could outgrow its length field.
+fn decode_name(mut bytes: &[u8]) -> String {
+    let mut units = Vec::new();
+    while let Some((unit, len)) = unit_at(bytes) {
+        units.push(unit);
+        bytes = &bytes[len..];
+    }
+    String::from_utf16_lossy(&units)
 }
 
 #[cfg(test)]
@@ -263,5 +274,13 @@ mod tests {
         for len in 0..body.len() {
             assert!(Value::decode(&body[..len]).is_err(), "{len}");
         }
+    }
+
+    #[test]
+    fn a_long_type_name_of_surrogate_pairs_survives_a_round_trip() {
+        let name = b"\xed\xa0\xbd\xed\xb8\x80".repeat(0x4000);
+        let body = [b"Mt\x80\x00", &name[..], b"z"].concat();
+
+        assert_eq!(round_trip(&body), body);
     }
 }

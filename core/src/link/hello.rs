@@ -10,9 +10,6 @@ use super::frame::{FrameError, Kind};
 use crate::limits::{CORES_MAX, LINK_HELLO_BYTES_MAX, NAME_BYTES_MAX};
 use crate::names::{CoreId, NodeId};
 
-/// What stands before a hello in its frame is shorter.
-const ROOM_BYTES: usize = 64;
-
 /// What stays as long as the process lives, and what changes seldom.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
@@ -192,12 +189,9 @@ pub enum Meant {
 }
 
 impl Meant {
-    /// As a relay is asked for it. An address is no longer than a name may be.
+    /// As a relay is asked for it.
     pub fn encode(&self) -> Vec<u8> {
-        let bytes = options().serialize(self);
-        bytes.expect(
-            "a number or an address, of which the configuration has refused what is too long",
-        )
+        serialized(self)
     }
 
     /// What was received; nothing if it is none.
@@ -244,12 +238,9 @@ pub struct Hello {
 impl Hello {
     /// As it is sent.
     ///
-    /// # Panics
-    /// If its names are longer than [`NAME_BYTES_MAX`] each, which the configuration has refused.
+    /// The dialled address can come from the cluster state and have any length. The receiver refuses a hello that is too long.
     pub(super) fn encode(&self) -> Vec<u8> {
-        let bytes = options().serialize(self).expect("names within their limit");
-        assert!(bytes.len() + ROOM_BYTES <= LINK_HELLO_BYTES_MAX, "{self:?}");
-        bytes
+        serialized(self)
     }
 
     /// What was received as part of a frame of this kind. What a later build says behind it is left unread.
@@ -271,6 +262,11 @@ impl Hello {
         }
         Ok(hello)
     }
+}
+
+fn serialized(value: &impl Serialize) -> Vec<u8> {
+    let bytes = options().with_no_limit().serialize(value);
+    bytes.expect("plain data without a size limit always serializes")
 }
 
 /// No text is longer than what is there, so that its length is judged before its memory is taken.

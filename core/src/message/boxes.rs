@@ -235,10 +235,12 @@ impl Kept<'_> {
             });
         }
         self.count += 1;
-        let text = read_field(reader, class, self.data_at(class))?;
+        let data_at = self.data_at(class);
+        let text = read_field(reader, class, data_at)?;
         let end = reader.offset();
         let begin = end - text.map_or(1, |text| text.raw().len()) - OBJECT.len();
         let is_as_kept = class.field_count() == 1
+            && data_at.is_some()
             && self
                 .body
                 .get(begin..)
@@ -406,5 +408,15 @@ mod tests {
             Boxes::from_utf16([&units[..]]),
             ["\u{4e2d}\u{1f600}"].into_iter().collect()
         );
+    }
+
+    #[test]
+    fn a_box_whose_only_field_is_not_data_is_kept_as_a_box_without_text() {
+        let list = b"VO\x91A\x90O\x91B\x91\x01xo\x91Tz";
+
+        let boxes = Boxes::read(&mut Reader::new(list), list).unwrap();
+
+        assert_eq!(boxes.bytes(), b"o\x91N");
+        assert!(Boxes::are_whole(1, boxes.bytes()));
     }
 }

@@ -50,6 +50,11 @@ impl Balance {
 
     /// Looks at how it is now. If clients are to be given away, which part of them: of those that were there already when it became uneven.
     pub fn look(&mut self, now: Instant, census: &Census) -> Option<Round> {
+        // Peers report the counts. The cap keeps the sums below from overflowing.
+        let capped = census
+            .iter()
+            .map(|(&id, &(life, clients))| (id, (life, clients.min(u32::MAX.into()))));
+        let census: &Census = &capped.collect();
         let nodes = census.iter().map(|(&id, &(life, _))| (id, life));
         let nodes: Vec<_> = nodes.collect();
         if nodes != self.nodes {
@@ -61,7 +66,9 @@ impl Balance {
             return None;
         }
         let since = *self.since.get_or_insert(now);
-        let patience = self.patience * 4_u32.saturating_pow(self.rounds);
+        let patience = self
+            .patience
+            .saturating_mul(4_u32.saturating_pow(self.rounds));
         if now.since(since) < patience.min(ROUNDS_APART_MAX.max(self.patience)) {
             return None;
         }
@@ -238,5 +245,14 @@ mod tests {
         assert_eq!(balance.look(at(0), &uneven), None);
         assert_eq!(balance.look(at(30), &uneven), None);
         assert_eq!(balance.wanting().len(), 1);
+    }
+
+    #[test]
+    fn absurd_client_counts_do_not_overflow() {
+        let mut balance = Balance::new(NodeId(0), PATIENCE);
+
+        balance.look(at(0), &census(&[u64::MAX, u64::MAX, 0]));
+
+        assert_eq!(*balance.wanting(), BTreeSet::from([NodeId(2)]));
     }
 }

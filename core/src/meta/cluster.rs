@@ -295,7 +295,7 @@ impl ClusterState {
     }
 
     fn next_epoch(&self) -> Epoch {
-        epoch(self.epoch + 1)
+        epoch(self.epoch.saturating_add(1))
     }
 
     fn leave(&mut self, id: NodeId, incarnation: u64) -> Done {
@@ -320,7 +320,7 @@ impl ClusterState {
     }
 
     fn changed(&mut self) -> Done {
-        self.epoch += 1;
+        self.epoch = self.epoch.saturating_add(1);
         Done::Changed { epoch: self.epoch }
     }
 }
@@ -575,5 +575,15 @@ mod tests {
         let table = state.slots().expect("a data node is there");
         let learner = table.row(slots::Slot(3)).learner().expect("it learns");
         assert_eq!(learner.since, table.epoch());
+    }
+
+    #[test]
+    fn the_largest_epoch_of_a_snapshot_does_not_wrap_around() {
+        let mut state = ClusterState {
+            epoch: u64::MAX,
+            ..ClusterState::default()
+        };
+
+        assert_eq!(state.apply(joined(1, 10)), changed(u64::MAX));
     }
 }

@@ -36,11 +36,15 @@ impl Reports {
     /// Forgets what this table shows, and what does not fit it, on this node.
     pub fn follow(&mut self, table: &Table, me: NodeId) {
         self.complete.retain(|&slot, report| {
-            let row = table.row(slot);
-            row.owner == me && row.counter == report.counter && !row.is_complete
+            let row = table.find_row(slot);
+            row.is_some_and(|row| {
+                row.owner == me && row.counter == report.counter && !row.is_complete
+            })
         });
         self.level.retain(|&slot, report| {
-            let row = table.row(slot);
+            let Some(row) = table.find_row(slot) else {
+                return false;
+            };
             let learner = row.learner();
             let is_there = learner.is_some_and(|it| {
                 let life = table.node(it.node).map(|node| node.incarnation);
@@ -193,5 +197,17 @@ mod tests {
         });
 
         assert_eq!(lengths.collect::<Vec<_>>(), [usize::from(most), 1]);
+    }
+
+    #[test]
+    fn reports_about_slots_outside_the_table_are_discarded() {
+        let slot = Slot(2);
+        let mut reports = Reports::default();
+        reports.add(OwnerReport::Complete(Complete { slot, ..complete() }));
+        reports.add(OwnerReport::Level(Level { slot, ..level(2) }));
+
+        reports.follow(&table(incomplete()), ME);
+
+        assert_eq!(reports.due(START), []);
     }
 }

@@ -305,7 +305,7 @@ impl MetaState {
     }
 
     fn changed_clients(&mut self, effect: Effect) -> Applied {
-        self.off_version += 1;
+        self.off_version = self.off_version.saturating_add(1);
         Applied {
             version: self.off_version,
             provided: None,
@@ -353,12 +353,13 @@ impl MetaState {
         effect: Effect,
     ) -> Applied {
         let length = |value: &Option<Arc<str>>| value.as_ref().map_or(0, |value| value.len());
-        self.provided_bytes += length(&value);
+        // The total is read from files and snapshots, so it may disagree with the values.
+        self.provided_bytes = self.provided_bytes.saturating_add(length(&value));
         if let Some(before) = self
             .provided
             .insert(id.clone(), Provided { version, value })
         {
-            self.provided_bytes -= length(&before.value);
+            self.provided_bytes = self.provided_bytes.saturating_sub(length(&before.value));
         }
         Applied {
             version,

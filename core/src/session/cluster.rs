@@ -63,7 +63,8 @@ impl Session {
         let (Some(cluster), Some(former)) = (&mut self.cluster, self.place.table().cloned()) else {
             return;
         };
-        if table.epoch() <= former.epoch() {
+        // The slot count is fixed when the cluster is created, and decides the home core of every service.
+        if table.epoch() <= former.epoch() || table.count() != former.count() {
             return;
         }
         let me = self.place.me.node;

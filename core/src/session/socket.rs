@@ -41,6 +41,14 @@ impl Session {
             answer(asked, taken, out);
             return;
         }
+        if boxes.bytes().len() > limits::PUBLISHER_BYTES_MAX {
+            let bytes_max = limits::PUBLISHER_BYTES_MAX;
+            let denied = Denied {
+                data_info_id: declared.data_info_id,
+                refusal: Refusal::LongerThanAnyList { bytes_max },
+            };
+            return self.deny(asked, Kind::Publisher, declared.version, denied, out);
+        }
         let connection = self.connections.at(connection);
         connection.remember_home(home);
         asked.credit += u16::try_from(boxes.bytes().len() / limits::CREDIT_BYTES).unwrap_or(0);

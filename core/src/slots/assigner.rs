@@ -5,6 +5,7 @@
 //! a few slots at a time.
 
 use super::{Node, NodeState, Row, SlotCount, Table};
+use crate::limits;
 use crate::names::NodeId;
 
 mod quotas;
@@ -80,7 +81,8 @@ fn candidates(nodes: &[Node]) -> Vec<Candidate> {
     let may_have = |node: &&Node| node.roles.data && node.state != NodeState::Leaving;
     let candidates = nodes.iter().filter(may_have).map(|node| Candidate {
         id: node.id,
-        weight: node.weight.max(1),
+        // A node reports its own weight, and the ring grows with it.
+        weight: node.weight.clamp(1, limits::CORES_MAX as u16),
     });
     let mut candidates: Vec<_> = candidates.collect();
     candidates.sort_unstable_by_key(|node| node.id);

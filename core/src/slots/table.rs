@@ -143,7 +143,7 @@ impl Epoch {
     /// Of the next table.
     pub fn next(self) -> Self {
         Self {
-            number: self.number + 1,
+            number: self.number.saturating_add(1),
             ..self
         }
     }
@@ -155,7 +155,7 @@ impl Counter {
 
     /// Of the next ownership.
     pub fn next(self) -> Self {
-        Self(self.0 + 1)
+        Self(self.0.saturating_add(1))
     }
 
     /// Of a slot's first ownership in this generation: above all that earlier ones gave.
@@ -319,7 +319,12 @@ impl Table {
         self.count.slot_of(data_info_id.ring_hash())
     }
 
-    /// Who has a slot.
+    /// The row of a slot, or `None` if the table has fewer slots. Use this for slot numbers from outside.
+    pub fn find_row(&self, slot: Slot) -> Option<&Row> {
+        self.rows.get(slot.index() / PART)?.get(slot.index() % PART)
+    }
+
+    /// The row of a slot that is known to be in the table.
     pub fn row(&self, slot: Slot) -> &Row {
         &self.rows[slot.index() / PART][slot.index() % PART]
     }

@@ -14,6 +14,8 @@ const FORMAT: u16 = 1;
 /// it for a segment that is not there.
 const NOT_BEGUN: u64 = u64::MAX;
 const CRC_BYTES: usize = 4;
+/// Segment and era numbers count up from 0 and never get this far. A larger number is damage, and counting on from it could overflow.
+const NUMBER_MAX: u64 = u64::MAX / 2;
 
 /// Which segments of one shard are live.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -55,9 +57,10 @@ impl Manifest {
     /// What stands for a manifest that is lost: all segments that are there count, and a sound header of one of them tells the key.
     pub fn made_up(segments: Vec<u64>, known: Option<&Header>, otherwise: u64) -> Self {
         let key_of = |header: &Header| unmix(header.salt) ^ mix(header.segment.wrapping_add(1));
+        let plausible = segments.iter().filter(|&&number| number < NUMBER_MAX);
         Self {
             key: known.map_or(otherwise, key_of),
-            next_segment: segments.iter().max().map_or(0, |last| last + 1),
+            next_segment: plausible.max().map_or(0, |last| last + 1),
             segments,
             is_last_to_begin: false,
         }
@@ -90,6 +93,9 @@ impl Manifest {
         let (Some(key), Some(next_segment), []) = (numbers.next(), numbers.next(), rest) else {
             return Err(ManifestError::Damaged);
         };
+        if next_segment > NUMBER_MAX {
+            return Err(ManifestError::Damaged);
+        }
         let mut segments: Vec<u64> = numbers.collect();
         let is_last_to_begin = segments.pop_if(|last| *last == NOT_BEGUN).is_some();
         Ok(Self {
@@ -115,8 +121,12 @@ impl Current {
         let content = opened(CURRENT_MAGIC, bytes)?;
         let (era, cores) = content.split_first_chunk().ok_or(ManifestError::Damaged)?;
         let cores = cores.try_into().map_err(|_| ManifestError::Damaged)?;
+        let era = u64::from_le_bytes(*era);
+        if era > NUMBER_MAX {
+            return Err(ManifestError::Damaged);
+        }
         Ok(Self {
-            era: u64::from_le_bytes(*era),
+            era,
             cores: u16::from_le_bytes(cores),
         })
     }
@@ -261,5 +271,30 @@ mod tests {
         salts.dedup();
 
         assert_eq!(salts.len(), 2_000);
+    }
+
+    #[test]
+    fn numbers_that_cannot_be_counted_on_from_are_damage() {
+        let manifest = Manifest {
+            next_segment: u64::MAX,
+            ..manifest()
+        };
+        let current = Current {
+            era: u64::MAX,
+            ..CURRENT
+        };
+
+        assert_eq!(
+            Manifest::decode(&manifest.encode()),
+            Err(ManifestError::Damaged)
+        );
+        assert_eq!(
+            Current::decode(&current.encode()),
+            Err(ManifestError::Damaged)
+        );
+        assert_eq!(
+            Manifest::made_up(vec![3, u64::MAX], None, 5).next_segment,
+            4
+        );
     }
 }

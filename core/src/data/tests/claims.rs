@@ -6,6 +6,7 @@ use super::{Shard, closed, id, publisher, unregistered};
 use crate::exchange::{Denial, Removal, ToSession};
 use crate::names::{NodeId, RegisterId};
 use crate::publisher::{Order, Publisher};
+use crate::version::DatumVersion;
 
 /// What a session of this node says, on a connection with this stamp, at this time of its client.
 fn claim(node: u64, version: i64, timestamp: i64, stamp: u64, text: &str) -> Publisher {
@@ -221,4 +222,17 @@ fn claims_that_were_never_shown_leave_nothing_behind() {
     shard.remove("a", ended(&late));
 
     assert!(shard.data.datum(&id("s")).is_none());
+}
+
+#[test]
+fn a_shard_whose_versions_are_used_up_keeps_serving() {
+    let mut shard = Shard::above(DatumVersion::MAX);
+
+    shard.put(publisher("p", 1, 1, "one"));
+    shard.turn();
+    shard.put(publisher("q", 1, 2, "two"));
+    shard.turn();
+
+    assert_eq!(shard.stored(), ["p", "q"]);
+    assert_eq!(shard.version(), DatumVersion::MAX);
 }

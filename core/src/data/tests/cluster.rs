@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+mod invalid;
 mod sessions;
 
 use super::{id, order, publisher};

@@ -387,3 +387,18 @@ fn rubbish_and_what_comes_out_of_turn_is_answered_with_nothing() {
         assert!(out.is_empty(), "{out:?}");
     }
 }
+
+#[test]
+fn dialling_an_overlong_address_fails_the_handshake() {
+    let meant = Meant::Address("x".repeat(LINK_HELLO_BYTES_MAX).into());
+    assert_eq!(Meant::decode(&meant.encode()).as_ref(), Some(&meant));
+
+    let [_, dialled] = Pair::new(Hello { meant, ..hello(1) }, hello(2)).outcomes();
+
+    assert!(matches!(
+        dialled,
+        Err(Failed::Refused(Refusal::Rubbish(
+            FrameError::TooLong { .. }
+        )))
+    ));
+}

@@ -329,3 +329,20 @@ fn the_number_of_copies_and_whether_slots_move_are_as_was_said_last() {
 
     assert_eq!((state.copies(), state.are_slots_kept()), (Some(5), true));
 }
+
+#[test]
+fn wrong_totals_in_a_stored_state_do_not_overflow() {
+    let mut state = MetaState::default();
+    put(&mut state, 1, "a long value").unwrap();
+    (state.provided_bytes, state.off_version) = (0, i64::MAX);
+
+    remove(&mut state, 2).unwrap();
+    assert_eq!(state.provided_bytes, 0);
+
+    state.provided_bytes = usize::MAX;
+    turn(&mut state, Switch::StopPush, true, 3);
+    assert!(state.is_push_stopped());
+
+    let opened = state.apply(MetaCommand::ClientsOpen(Vec::new()));
+    assert_eq!(opened.map(|applied| applied.version), Ok(i64::MAX));
+}

@@ -285,3 +285,34 @@ fn what_was_confirmed_to_a_former_life_of_the_session_proves_nothing() {
 
     assert_eq!(among.declared_to_next().removed, []);
 }
+
+#[test]
+fn a_table_with_another_slot_count_is_ignored() {
+    let mut among = Among::publishing();
+    let table = among.table();
+    let larger = Table::new(
+        table.epoch().next(),
+        table.nodes().to_vec(),
+        Vec::new(),
+        vec![Row::of(NEXT); 128],
+    );
+
+    among.hear(Event::Table(Arc::new(larger)));
+
+    assert_eq!(among.session.place.owner(&service("s")), OWNER);
+}
+
+#[test]
+fn a_publisher_larger_than_a_journal_record_is_refused() {
+    let mut among = Among::publishing();
+    among.said.clear();
+    let text = "x".repeat(limits::PUBLISHER_BYTES_MAX);
+
+    among.ask(Request::Publisher {
+        declared: declared("s", "large", 1, ZONE),
+        boxes: Some([&*text].into_iter().collect()),
+    });
+
+    assert!(among.said.is_empty());
+    assert_eq!(among.session.gauge().refused_list_bytes, 1);
+}

@@ -304,3 +304,10 @@ fn where_no_node_may_have_slots_all_stays() {
     assert_eq!(assign(&table, COPIES), as_is);
     assert_eq!(before.row(Slot(0)), &rows[0]);
 }
+
+#[test]
+fn a_weight_counts_as_the_largest_number_of_cores_at_most() {
+    let wanted = found(&nodes(&[u16::MAX, 256]), SlotCount::new(64), 1);
+
+    assert_eq!(Vec::from_iter(parts(&wanted).into_values()), [(32, 0); 2]);
+}

@@ -175,7 +175,7 @@ impl Scanner {
             let is_last_block = block.len() < BLOCK_BYTES;
             match fragment(rest, is_last_block, self.salt, sequence) {
                 Ok((kind, content)) => {
-                    self.sequence = Some(sequence + 1);
+                    self.sequence = Some(sequence.wrapping_add(1));
                     self.take(at, kind, content, found);
                     at += FRAGMENT_HEAD_BYTES + content.len();
                 }

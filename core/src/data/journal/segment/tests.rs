@@ -3,6 +3,8 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 
+mod limits;
+
 use super::*;
 use crate::data::journal::record::samples::{self, Random};
 use crate::data::journal::record::{Entry, Record};

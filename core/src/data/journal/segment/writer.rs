@@ -5,7 +5,7 @@ use super::{
     BATCH_HEAD_BYTES, BLOCK_BYTES, FRAGMENT_HEAD_BYTES, HEAD_BYTES, Kind, fragment_crc, head_crc,
 };
 use crate::data::journal::record::{Entry, Told};
-use crate::limits::{JOURNAL_BATCH_BYTES, JOURNAL_RECORD_BYTES_MAX};
+use crate::limits::JOURNAL_BATCH_BYTES;
 
 /// Writes one segment from its header on.
 #[derive(Debug)]
@@ -63,8 +63,7 @@ impl SegmentWriter {
 
     /// Appends a record, to the batch that is open. Until that is closed, nothing else may be done to `out`.
     ///
-    /// # Panics
-    /// If the record is longer than `JOURNAL_RECORD_BYTES_MAX`, which no registration can be that a client was able to send.
+    /// A reader reports a record longer than `JOURNAL_RECORD_BYTES_MAX` as damage and skips it. Sessions and shards refuse publishers of that size.
     pub fn append(&mut self, entry: &Entry<'_>, out: &mut Vec<u8>) {
         if self.batch.bytes == 0 {
             self.open(out);
@@ -114,11 +113,7 @@ impl SegmentWriter {
         }
         let mut content = vec![1];
         entry.encode(&mut Told::default(), &mut content);
-        let bytes = content.len();
-        assert!(
-            bytes <= JOURNAL_RECORD_BYTES_MAX,
-            "a record of {bytes} bytes"
-        );
+
         self.append_content(&content, out);
     }
 
