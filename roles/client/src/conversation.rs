@@ -10,6 +10,8 @@ use crate::speech::Speech;
 
 /// Memory for what comes that is kept between two lists.
 const BUFFER_KEPT_BYTES: usize = 256 << 10;
+/// Most bytes of responses that may queue up while the server reads nothing. Beyond it, the client disconnects.
+const UNREAD_BYTES_MAX: usize = 16 << 20;
 /// What is read at a time.
 pub(crate) const READ_BYTES: usize = 16 << 10;
 
@@ -22,6 +24,8 @@ pub(crate) struct Conversation {
     /// What is to be said, and what is to be sent for it.
     said: Vec<u8>,
     unsent: Vec<u8>,
+    /// Bytes of responses queued since the socket last accepted data.
+    unread: usize,
 }
 
 impl Conversation {
@@ -32,11 +36,22 @@ impl Conversation {
             heard: Vec::new(),
             said: Vec::new(),
             unsent: Vec::new(),
+            unread: 0,
         }
     }
 
     /// Takes in what has come, and tells it to whoever waits for it. Says why nothing more can be heard.
     pub(crate) fn hear(&mut self, received: &[u8]) -> Result<(), String> {
+        let queued = self.said.len();
+        self.on_received(received)?;
+        self.unread += self.said.len() - queued;
+        match self.unread > UNREAD_BYTES_MAX {
+            true => Err("the server sends requests but does not read the responses".to_owned()),
+            false => Ok(()),
+        }
+    }
+
+    fn on_received(&mut self, received: &[u8]) -> Result<(), String> {
         if received.is_empty() {
             return Err("it closed the connection".to_owned());
         }
@@ -82,7 +97,36 @@ impl Conversation {
                 Err(error) => return Err(error),
             }
         }
+        if sent > 0 {
+            self.unread = 0;
+        }
         self.unsent.drain(..sent);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use rollcall_core::bolt::{Head, Protocol};
+
+    use super::*;
+    use crate::Settings;
+
+    #[test]
+    fn a_server_that_never_reads_its_responses_is_dropped() {
+        let registry = Registry::new(Settings::servers(["127.0.0.1:9600"]), Waker::noop().clone());
+        let mut conversation = Conversation::new(registry, Speech::Plain);
+        let mut heartbeat = Vec::new();
+        Head::heartbeat(Protocol::V1, 1).write(&mut heartbeat, |_| {});
+        let flood = heartbeat.repeat(UNREAD_BYTES_MAX / heartbeat.len() * 2 / 3);
+
+        assert_eq!(conversation.hear(&flood), Ok(()));
+        conversation.send(&mut io::sink()).expect("a sink");
+        assert_eq!(conversation.hear(&flood), Ok(()));
+
+        let error = conversation.hear(&flood).expect_err("the limit");
+        assert!(error.contains("does not read"), "{error}");
     }
 }

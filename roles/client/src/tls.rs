@@ -118,7 +118,12 @@ impl Sealed {
 
     pub(crate) fn hear(&mut self, mut records: &[u8], text: &mut Vec<u8>) -> io::Result<()> {
         while !records.is_empty() {
-            self.0.read_tls(&mut records)?;
+            // After `close_notify`, rustls consumes no more input.
+            if self.0.read_tls(&mut records)? == 0 {
+                return Err(io::Error::other(
+                    "the server sent data after closing the TLS session",
+                ));
+            }
             self.0.process_new_packets().map_err(io::Error::other)?;
             match self.0.reader().read_to_end(text) {
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
@@ -128,3 +133,6 @@ impl Sealed {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -19,7 +19,8 @@ pub(crate) fn wait<T>(
     mut poll: impl FnMut(&mut Context<'_>) -> Poll<T>,
 ) -> Option<T> {
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
-    let end = time.map(|time| Instant::now() + time);
+    // A timeout too long for the clock never expires.
+    let end = time.and_then(|time| Instant::now().checked_add(time));
     loop {
         if let Poll::Ready(ready) = poll(&mut Context::from_waker(&waker)) {
             return Some(ready);
@@ -30,5 +31,15 @@ pub(crate) fn wait<T>(
         };
         let left = end.checked_duration_since(Instant::now())?;
         thread::park_timeout(left);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longest_timeout_is_accepted() {
+        assert_eq!(wait(Some(Duration::MAX), |_| Poll::Ready(7)), Some(7));
     }
 }
