@@ -19,6 +19,7 @@ mod raft_core;
 mod record;
 mod replica;
 mod types;
+mod validation;
 mod voters;
 
 pub(crate) use self::file::RaftFile;

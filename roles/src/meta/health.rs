@@ -1,5 +1,6 @@
 //! How a meta node is, for operators and metrics.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use openraft::LogIdOptionExt;
@@ -27,7 +28,7 @@ impl Times {
 }
 
 /// How a meta node is.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Health {
     /// Who leads, as far as it knows.
     pub leadership: Leadership,
@@ -41,6 +42,8 @@ pub struct Health {
     pub applied: u64,
     /// Who votes. During a change those of before and after.
     pub voters: Vec<NodeId>,
+    /// The cluster address of each meta node, including nodes that are down.
+    pub voter_addresses: BTreeMap<NodeId, String>,
     /// How long the medium took for what it was given.
     pub disk: Times,
     /// What keeps it from taking part.
@@ -64,6 +67,7 @@ impl<P: RaftPeers> RaftNode<P> {
         } else {
             Some(self.heard.get().elapsed())
         };
+        let nodes = metrics.membership_config.nodes();
         Health {
             leadership: self.leadership(),
             term: metrics.current_term,
@@ -71,6 +75,9 @@ impl<P: RaftPeers> RaftNode<P> {
             written: metrics.last_log_index.unwrap_or_default(),
             applied: metrics.last_applied.index().unwrap_or_default(),
             voters: metrics.membership_config.voter_ids().map(NodeId).collect(),
+            voter_addresses: nodes
+                .map(|(id, node)| (NodeId(*id), node.addr.clone()))
+                .collect(),
             disk: self.disk.times(),
             trouble: self.trouble(),
         }

@@ -24,7 +24,8 @@ use rollcall_core::names::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::types::{LogId, Meta, Runtime, Snapshot, TypeConfig, Vote};
-use crate::database::{decode, encode};
+use super::validation::{decode_reply, variant_of};
+use crate::database::encode;
 
 /// How long no word is sent to a node that could not be reached. openraft's own half a second is longer than an election.
 const BACK_OFF: Duration = Duration::from_millis(50);
@@ -157,11 +158,13 @@ pub(crate) async fn ask<P: RaftPeers>(
     request: &Request,
     patience: Duration,
 ) -> Result<Reply, Unreachable> {
-    let answer = peers.call(NodeId(to), encode(request));
+    let encoded = encode(request);
+    let variant = variant_of(&encoded);
+    let answer = peers.call(NodeId(to), encoded);
     let answer = Runtime::timeout(patience, answer).await;
     let bytes = answer.map_err(|_| Unreachable)??;
     // An answer that cannot be read is as good as none.
-    decode(&bytes).ok_or(Unreachable)
+    decode_reply(request, variant, &bytes).ok_or(Unreachable)
 }
 
 /// Asks several nodes the same at the same time, and gives what was answered within `patience`.
@@ -197,6 +200,7 @@ impl<P: RaftPeers> RaftNetworkFactory<TypeConfig> for Ways<P> {
         Way {
             peers: Rc::clone(&self.0),
             to: target,
+            matched: None,
         }
     }
 }
@@ -205,6 +209,8 @@ impl<P: RaftPeers> RaftNetworkFactory<TypeConfig> for Ways<P> {
 pub(crate) struct Way<P> {
     peers: Rc<P>,
     to: u64,
+    /// The last entry that the node acknowledged on this way.
+    matched: Option<LogId>,
 }
 
 type Failure<E> = RPCError<u64, BasicNode, E>;
@@ -271,7 +277,21 @@ impl<P: RaftPeers> RaftNetwork<TypeConfig> for Way<P> {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, Failure<RaftError<u64>>> {
+        let previous = request.prev_log_id;
+        let last = request
+            .entries
+            .last()
+            .map(|entry| entry.log_id)
+            .or(previous);
         match self.ask(&Request::Append(request), &option).await? {
+            Reply::Append(Ok(AppendEntriesResponse::Success)) => {
+                self.matched = self.matched.max(last);
+                Ok(AppendEntriesResponse::Success)
+            }
+            // The node has lost entries that it acknowledged. openraft asserts that this never happens.
+            Reply::Append(Ok(AppendEntriesResponse::Conflict)) if previous <= self.matched => {
+                Err(RPCError::Unreachable(Away::new(&Malformed)))
+            }
             Reply::Append(answer) => answer.map_err(|error| self.remote(error)),
             _ => Err(RPCError::Network(NetworkError::new(&Malformed))),
         }

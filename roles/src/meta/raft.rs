@@ -27,6 +27,7 @@ use super::log::Log;
 use super::peers::{Arrived, Malformed, RaftPeers, Reply, Request, Ways, ask};
 use super::replica::Replica;
 use super::types::{Instant, LogId, Runtime, TypeConfig};
+use super::validation::Recipient;
 use crate::database::{decode, encode};
 
 /// How often a leader is heard.
@@ -192,7 +193,8 @@ impl<P: RaftPeers> RaftNode<P> {
 
     /// Answers what another meta node asks.
     pub async fn serve(self: &Rc<Self>, request: &[u8]) -> Result<Vec<u8>, Malformed> {
-        let reply = match decode(request).ok_or(Malformed)? {
+        let request = decode(request).filter(|request| self.recipient().accepts(request));
+        let reply = match request.ok_or(Malformed)? {
             Request::Introduce => Reply::Introduce(self.introduction()),
             Request::Append(request) => {
                 // Heard when it comes, as writing it may take long, and again when that is done.
@@ -223,6 +225,16 @@ impl<P: RaftPeers> RaftNode<P> {
             Request::Dismiss(id) => Reply::Dismiss(self.expel(id).await),
         };
         Ok(encode(&reply))
+    }
+
+    fn recipient(&self) -> Recipient {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow();
+        Recipient {
+            id: self.me,
+            vote: metrics.vote,
+            applied: metrics.last_applied,
+        }
     }
 
     /// Hands leadership over, if this node leads, and takes it no more: for a node that is about to stop. Nothing is lost by it, and nobody waits
