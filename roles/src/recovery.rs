@@ -119,9 +119,11 @@ impl Journals {
         }
         let is_other = |current: &Current| current.cores != cores || rule_is_new;
         let before = current.filter(is_other);
+        let era = current.map_or(0, |current| current.era);
         Ok(Self {
             root,
-            era: current.map_or(0, |current| current.era) + u64::from(before.is_some()),
+            // The number may come from a directory name, and only has to differ from the previous one.
+            era: era.wrapping_add(u64::from(before.is_some())),
             cores,
             is_current: is_said && before.is_none(),
             was_begun: is_said,

@@ -14,6 +14,9 @@ use rollcall_io::executor::rt;
 
 use super::member::Member;
 
+/// Upper bound for the client count that a peer reports, so that sums over all nodes cannot overflow.
+const REPORTED_CLIENTS_MAX: u64 = u32::MAX as u64;
+
 /// What this node knows of clients.
 pub(super) struct Clients {
     /// How many are here.
@@ -43,7 +46,16 @@ impl Clients {
 
     /// A node says how many it has.
     pub(super) fn hear(&self, node: NodeId, clients: u64) {
+        let clients = clients.min(REPORTED_CLIENTS_MAX);
         self.told.borrow_mut().insert(node, clients);
+    }
+
+    /// Replaces all counts with those that the leader reports.
+    fn replace(&self, counts: BTreeMap<NodeId, u64>) {
+        self.told.take();
+        for (node, clients) in counts {
+            self.hear(node, clients);
+        }
     }
 
     /// How many each node has, as far as this one was told.
@@ -98,7 +110,7 @@ impl Member {
         if let Some(leader) = self.leader().filter(|_| !self.leads())
             && let Some(told) = self.clients_of_all(leader).await
         {
-            self.clients.told.replace(told);
+            self.clients.replace(told);
         }
     }
 
@@ -115,5 +127,21 @@ impl Member {
             Some((node.id, (Incarnation(node.incarnation), clients)))
         });
         counted.collect::<Option<_>>().unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn client_counts_from_peers_cannot_overflow_their_sum() {
+        let clients = Clients::new(NodeId(1), Duration::ZERO);
+
+        clients.replace(BTreeMap::from([(NodeId(1), 7), (NodeId(2), u64::MAX)]));
+        clients.hear(NodeId(3), u64::MAX);
+
+        let sum: u64 = clients.told().values().sum();
+        assert_eq!(sum, 7 + 2 * REPORTED_CLIENTS_MAX);
     }
 }

@@ -541,3 +541,13 @@ fn what_is_no_regular_file_is_refused_and_not_waited_for() {
         );
     }
 }
+
+#[test]
+fn the_generation_after_the_highest_number_is_zero() {
+    let directory = directory(&[&format!("{}/0/file", u64::MAX)]);
+
+    let journals = find(&directory, 2).expect("one generation");
+
+    assert!(journals.must_move());
+    assert_eq!(journals.era, 0);
+}
