@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_core::data::OwnerReport;
-use rollcall_core::dns::Sought;
+use rollcall_core::dns::{Found, Sought};
 use rollcall_core::meta::{MetaCommand, MetaState};
 use rollcall_core::names::{CoreId, DataInfoId, NodeId};
 use rollcall_core::parcel::Parcel;
@@ -63,8 +63,8 @@ pub(crate) enum ToCore {
     Drain(Duration),
     /// Have some clients connect elsewhere.
     SendAway(Departure),
-    /// The answer to what was asked under this number, as JSON; nothing if it cannot be told.
-    Told(u32, Option<Vec<u8>>),
+    /// The answer to what was asked under this number; nothing if it cannot be told.
+    Told(u32, Option<AskResponse>),
     /// Follow what a Nacos client asked another node.
     Visit(Ticket, Visit),
     /// End now.
@@ -82,6 +82,19 @@ pub(crate) enum Ask {
     Visit(NodeId, Visit),
     /// To have a persistent instance stored for a client at this address, or removed: whether that is done, else why not.
     Store(IpAddr, DataInfoId, Option<Arc<str>>),
+}
+
+/// The response to the [`Ask`] variant of the same name.
+#[derive(Debug)]
+pub(crate) enum AskResponse {
+    /// Service names in sorted order.
+    Services(Vec<String>),
+    /// One result for each name in the request.
+    Named(Vec<Found>),
+    /// The peer's response as it arrived on the link.
+    Visit(Vec<u8>),
+    /// Whether the change was committed, or why not.
+    Store(Result<(), String>),
 }
 
 /// What a data core tells the control executor.

@@ -56,7 +56,7 @@ use rollcall_io::net::{Admission, EndedBy, Reason, Settings, TransportKind};
 use rollcall_io::tls::Shown;
 use slab::Slab;
 
-use crate::lanes::{Ask, Neighbours, ToControl};
+use crate::lanes::{Ask, AskResponse, Neighbours, ToControl};
 use crate::rights::SharedKeys;
 use beats::Providers;
 use changes::Once;
@@ -102,7 +102,7 @@ pub(crate) struct Nacos {
     /// Connections of which something is to be heard, each once.
     unheard: RefCell<VecDeque<Rc<Connection>>>,
     /// Who waits for something that the control executor was asked, by its number.
-    asked: RefCell<BTreeMap<u32, oneshot::Sender<Option<Vec<u8>>>>>,
+    asked: RefCell<BTreeMap<u32, oneshot::Sender<Option<AskResponse>>>>,
     /// How many of them want a list of all services.
     lists: Cell<usize>,
     /// How many requests were not understood.
@@ -216,20 +216,20 @@ impl Nacos {
             from_operators,
         }: Listeners,
         network: (TransportKind, Settings),
-    ) {
+    ) -> std::io::Result<()> {
         let has_none = grpc.is_empty() && http.is_empty();
         if let Some(from_operators) = from_operators {
-            self.http.replace(http::start(http, from_operators, self));
+            self.http
+                .replace(Some(http::start(http, from_operators, self)?));
         }
         if has_none {
-            return;
+            return Ok(());
         }
         let admission = Arc::clone(&self.admission);
         let service = Rc::clone(self);
-        match Server::new(self.core, grpc, network, &self.ringer, admission, service) {
-            Ok(server) => drop(self.server.replace(Some(server))),
-            Err(error) => tracing::error!(%error, "no Nacos clients are served by gRPC"),
-        }
+        let server = Server::new(self.core, grpc, network, &self.ringer, admission, service)?;
+        self.server.replace(Some(server));
+        Ok(())
     }
 
     /// A client speaks gRPC where HTTP is served.
@@ -324,15 +324,15 @@ impl Nacos {
     }
 
     /// The control executor has answered.
-    pub(crate) fn told(&self, number: u32, answer: Option<Vec<u8>>) {
+    pub(crate) fn told(&self, number: u32, answer: Option<AskResponse>) {
         if let Some(waiting) = self.asked.borrow_mut().remove(&number) {
             // Whoever asked may have given up.
             let _ = waiting.send(answer);
         }
     }
 
-    /// What others know, as JSON; nothing if they do not tell, or too much is asked at a time.
-    async fn ask_control(&self, ask: Ask) -> Option<Vec<u8>> {
+    /// What others know; nothing if they do not tell, or too much is asked at a time.
+    async fn ask_control(&self, ask: Ask) -> Option<AskResponse> {
         let (tell, told) = oneshot::channel();
         {
             let mut asked = self.asked.borrow_mut();

@@ -10,27 +10,24 @@ use rollcall_io::clock::Clock;
 
 use super::Control;
 use crate::admin;
-use crate::lanes::Ask;
+use crate::lanes::{Ask, AskResponse};
 use crate::nacos::persistent;
 
 impl Control {
-    /// What a core wants to know for a client, as JSON.
-    pub(super) async fn answer(self: Rc<Self>, ask: Ask) -> Option<Vec<u8>> {
-        match ask {
-            Ask::Services(of) => {
-                let names = admin::service_names(self as _, of).await?;
-                serde_json::to_vec(&names).ok()
-            }
+    /// What a core wants to know for a client.
+    pub(super) async fn answer(self: Rc<Self>, ask: Ask) -> Option<AskResponse> {
+        Some(match ask {
+            Ask::Services(of) => AskResponse::Services(admin::service_names(self as _, of).await?),
             Ask::Named(sought) => {
-                let found = admin::services_named(self as _, sought).await?;
-                serde_json::to_vec(&found).ok()
+                AskResponse::Named(admin::services_named(self as _, sought).await?)
             }
-            Ask::Visit(home, visit) => self.member.get()?.pass_on(home, visit).await,
+            Ask::Visit(home, visit) => {
+                AskResponse::Visit(self.member.get()?.pass_on(home, visit).await?)
+            }
             Ask::Store(client, id, value) => {
-                let stored = self.store_persistent(client, id, value).await;
-                serde_json::to_vec(&stored).ok()
+                AskResponse::Store(self.store_persistent(client, id, value).await)
             }
-        }
+        })
     }
 
     /// Has a persistent instance stored for a client of Nacos, or removed, whatever was there.

@@ -14,6 +14,7 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::net::EndedBy;
 
+use super::calls::encode_instance;
 use super::{Connection, Ends, Nacos, rights};
 
 /// By host and port, as Nacos tells such clients apart.
@@ -104,6 +105,8 @@ impl Nacos {
             return Ok(false);
         };
         let changed = known.instance.changed(form)?;
+        // Checked here as well, so that a refused update leaves the instance registered.
+        encode_instance(&changed)?;
         self.register(ends, service, changed, rights::shown_by(form))
             .await?;
         Ok(true)

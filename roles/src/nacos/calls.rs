@@ -17,12 +17,14 @@ use rollcall_core::session::request::{Declared, Request};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 
-use super::{Ask, Connection, Heard, Nacos, Seat};
+use super::{Ask, AskResponse, Connection, Heard, Nacos, Seat};
 
 /// So much of a request is in the log where its client is followed.
 const TRACED_CHARS: usize = 1_000;
 /// The number for what this side cannot do, whoever asks.
 const SERVER_ERROR: u16 = 500;
+/// Upper bound for an encoded instance. With the names around it, it must fit in one journal record and in one frame between nodes.
+const INSTANCE_BYTES_MAX: usize = limits::JOURNAL_RECORD_BYTES_MAX - limits::FRAME_BYTES_MAX;
 
 impl Nacos {
     /// Answers a call, be it understood or not.
@@ -105,8 +107,8 @@ impl Nacos {
         instances: &[Instance],
     ) -> Result<(), String> {
         let data_info_id = service.data_info_id(&mut self.names.borrow_mut());
-        let texts = instances.iter().map(|it| (register_id(it), it.to_string()));
-        let texts: BTreeMap<_, _> = texts.collect();
+        let texts = instances.iter().map(encode_instance);
+        let texts = texts.collect::<Result<BTreeMap<_, _>, _>>()?;
         let former = connection.replace(&data_info_id, texts.keys().cloned().collect());
         let asked = texts.iter().map(|(id, text)| {
             let answer = self.put(connection, &data_info_id, id, text);
@@ -209,15 +211,18 @@ impl Nacos {
         let _seat = Seat::take(&self.lists, limits::NACOS_LISTS_MAX)
             .ok_or("too many ask for all services at a time; ask again")?;
         let of = group.data_info_id(&mut self.names.borrow_mut());
-        let names = self.ask_control(Ask::Services(of)).await;
-        let names = names.and_then(|names| serde_json::from_slice(&names).ok());
-        names.ok_or_else(|| "not every node tells its services; ask again".to_owned())
+        match self.ask_control(Ask::Services(of)).await {
+            Some(AskResponse::Services(names)) => Ok(names),
+            _ => Err("not every node tells its services; ask again".to_owned()),
+        }
     }
 
     /// What names mean that no service is called exactly; nothing unless every node says so.
     pub(crate) async fn seek(&self, names: Vec<Sought>) -> Option<Vec<Found>> {
-        let found = self.ask_control(Ask::Named(names)).await?;
-        serde_json::from_slice(&found).ok()
+        match self.ask_control(Ask::Named(names)).await? {
+            AskResponse::Named(found) => Some(found),
+            _ => None,
+        }
     }
 
     /// Subscribes, and waits for the first list.
@@ -301,6 +306,21 @@ impl Nacos {
         self.note(connection, Heard::Asked { number, request });
         answer
     }
+}
+
+/// The registration id and the published text of an instance.
+///
+/// The request size does not bound them: escaping triples metadata, and each update can add keys.
+pub(super) fn encode_instance(instance: &Instance) -> Result<(RegisterId, String), String> {
+    let (id, text) = (register_id(instance), instance.to_string());
+    // The cluster name may be stored once more, as the zone.
+    let bytes = id.text_bytes() + text.len() + instance.cluster.len();
+    if bytes > INSTANCE_BYTES_MAX {
+        return Err(format!(
+            "instance takes {bytes} bytes when encoded: limit is {INSTANCE_BYTES_MAX}; reduce its metadata"
+        ));
+    }
+    Ok((id, text))
 }
 
 /// A request for the log.

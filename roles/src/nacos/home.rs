@@ -14,7 +14,7 @@ use rollcall_core::names::NodeId;
 use rollcall_io::executor::rt;
 use serde::{Deserialize, Serialize};
 
-use crate::lanes::{Ask, Ticket, ToControl};
+use crate::lanes::{Ask, AskResponse, Ticket, ToControl};
 
 use super::Nacos;
 
@@ -78,8 +78,10 @@ impl Nacos {
 
     /// Has another node follow a request; nothing if it does not answer.
     pub(super) async fn pass_on(&self, home: NodeId, visit: &Visit) -> Option<Reply> {
-        let reply = self.ask_control(Ask::Visit(home, visit.clone())).await?;
-        serde_json::from_slice(&reply).ok()
+        match self.ask_control(Ask::Visit(home, visit.clone())).await? {
+            AskResponse::Visit(reply) => serde_json::from_slice(&reply).ok(),
+            _ => None,
+        }
     }
 
     /// Follows a request that another node has passed on.

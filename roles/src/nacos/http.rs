@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use hyper::header::{HeaderValue, LOCATION};
+use hyper::header::{HOST, HeaderValue, LOCATION};
+use hyper::http::uri::Authority;
 use hyper::{Method, StatusCode};
 use rollcall_core::access::Right;
 use rollcall_core::limits;
@@ -29,6 +30,8 @@ use super::{Ends, Nacos, rights, services};
 
 const INSTANCE: &str = "/nacos/v1/ns/instance";
 const SERVICE: &str = "/nacos/v1/ns/service";
+/// Where browsers look for a console.
+const CONSOLE_PATHS: [&str; 3] = ["/", "/nacos", "/nacos/"];
 /// Any name is one that clients may use; this is the one of whoever names none.
 const NAMESPACES: &str = r#"{"code":200,"message":null,"data":[{"namespace":"","namespaceShowName":"public","quota":0,"configCount":0,"type":0}]}"#;
 /// How often a client is to say that an instance lives, in milliseconds.
@@ -38,23 +41,20 @@ const TOKEN_TTL: u32 = 18_000;
 /// The beat is taken.
 const HEARD: u32 = 10_200;
 
-/// Answers on this executor from here on, also those who come from the operators' port; nothing if the sockets cannot be shared.
+/// Answers on this executor from here on, also those who come from the operators' port.
 pub(super) fn start(
     listeners: Vec<HttpListener>,
     from_operators: Passage,
     nacos: &Rc<Nacos>,
-) -> Option<HttpServer> {
+) -> std::io::Result<HttpServer> {
     let limits = HttpLimits::default().with_connections(limits::NACOS_HTTP_CONNECTIONS_MAX);
-    let server = HttpServer::start(listeners, limits, Door(Rc::clone(nacos)));
-    let server = server
-        .inspect_err(|error| tracing::warn!(%error, "no clients are served over HTTP"))
-        .ok()?;
+    let server = HttpServer::start(listeners, limits, Door(Rc::clone(nacos)))?;
     let guests = Guests {
         door: Door(Rc::clone(nacos)),
         home: from_operators.clone(),
     };
     server.take_in(from_operators, guests);
-    Some(server)
+    Ok(server)
 }
 
 struct Door(Rc<Nacos>);
@@ -108,6 +108,9 @@ impl http::Service for Door {
         let form = self.0.knowing(form, head);
         if is_for_operators(head.uri.path()) {
             return self.lead_to_operators(&request);
+        }
+        if head.method == Method::GET && CONSOLE_PATHS.contains(&head.uri.path()) {
+            return self.lead_to_console(&request);
         }
         if head.uri.path() == DESCRIBED_AT {
             return reply::typed(reply::JSON, DESCRIPTION);
@@ -293,13 +296,19 @@ impl Door {
         let at = SocketAddr::new(request.local.ip(), self.0.rules.operators_port);
         let path = request.head.uri.path_and_query();
         let to = format!("http://{at}{}", path.map_or("/", |path| path.as_str()));
-        let mut response = reply::typed(reply::TEXT, format!("ask {to}\n"));
-        *response.status_mut() = StatusCode::TEMPORARY_REDIRECT;
-        match HeaderValue::try_from(to) {
-            Ok(to) => drop(response.headers_mut().insert(LOCATION, to)),
-            Err(_) => *response.status_mut() = StatusCode::BAD_REQUEST,
-        }
-        response
+        redirect(StatusCode::TEMPORARY_REDIRECT, to)
+    }
+
+    /// Redirects to the console, under the host name by which the browser reached this port.
+    fn lead_to_console(&self, request: &Request) -> Response {
+        let port = self.0.rules.operators_port;
+        let host = request.head.headers.get(HOST);
+        let at = match host.and_then(|host| Authority::try_from(host.as_bytes()).ok()) {
+            Some(authority) => format!("{}:{port}", authority.host()),
+            None => SocketAddr::new(request.local.ip(), port).to_string(),
+        };
+        let scheme = if request.is_sealed { "https" } else { "http" };
+        redirect(StatusCode::SEE_OTHER, format!("{scheme}://{at}/console"))
     }
 
     /// What can be asked of any node.
@@ -438,6 +447,18 @@ impl Door {
         });
         Ok(json(told.to_string()))
     }
+}
+
+fn redirect(status: StatusCode, to: String) -> Response {
+    let mut response = reply::typed(reply::TEXT, format!("ask {to}\n"));
+    *response.status_mut() = match HeaderValue::try_from(to) {
+        Ok(to) => {
+            response.headers_mut().insert(LOCATION, to);
+            status
+        }
+        Err(_) => StatusCode::BAD_REQUEST,
+    };
+    response
 }
 
 fn unserved() -> Refused {

@@ -16,7 +16,7 @@ use rollcall_core::names::DataInfoId;
 use rollcall_io::executor::rt;
 use rollcall_io::reach;
 
-use super::{Ask, Connection, Ends, Nacos, Seat};
+use super::{Ask, AskResponse, Connection, Ends, Nacos, Seat};
 
 /// Whoever publishes them holds no connection.
 const NOBODY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -102,15 +102,17 @@ impl Nacos {
         client: IpAddr,
     ) -> Result<(), String> {
         let bytes_max = limits::NACOS_PERSISTENT_ONE_BYTES_MAX;
-        if value.as_ref().is_some_and(|value| value.len() > bytes_max) {
+        // A removal has no value, but its id goes into the Raft log all the same.
+        if value.as_deref().unwrap_or(id.data_id()).len() > bytes_max {
             return Err(format!("what is stored may have {bytes_max} bytes"));
         }
         let _seat = Seat::take(&self.kept.stores, limits::NACOS_STORES_MAX)
             .ok_or("too many are stored at a time; ask again")?;
         let ask = Ask::Store(client, id, value);
-        let answer = self.ask_control(ask).await;
-        let refused = answer.and_then(|answer| serde_json::from_slice(&answer).ok());
-        refused.unwrap_or_else(|| Err("nobody stores it now; ask again".to_owned()))
+        match self.ask_control(ask).await {
+            Some(AskResponse::Store(stored)) => stored,
+            _ => Err("nobody stores it now; ask again".to_owned()),
+        }
     }
 
     /// An instance that is stored, changed as the parameters say.
