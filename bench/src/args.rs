@@ -208,7 +208,7 @@ pub(crate) struct Followers {
 /// As much as one server is to hold.
 #[derive(Debug, Group)]
 pub(crate) struct Full {
-    /// Which part of it: 1 takes a machine of 24 GiB. An eighth where nothing is said, or as much as fits.
+    /// Divide the full size by this number; 1 needs 16 GiB. The default is 8, or the largest size that fits this host.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=2_000))]
     pub(crate) part: Option<u16>,
     /// How long the server rests before its memory is read: what is free goes back to the kernel within 10 s.

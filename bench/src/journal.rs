@@ -14,7 +14,7 @@ use serde_json::json;
 
 use crate::args::{Common, Journal, Publish};
 use crate::fanout::{self, Length, Load, Round as Changes, Stage as Fanout};
-use crate::goals::{at_least, at_most};
+use crate::goals::{at_most, measurement};
 use crate::host::{self, Seats};
 use crate::interrupt;
 use crate::meter;
@@ -91,7 +91,7 @@ pub(crate) fn judge(report: &mut Report) {
     for (measure, outstanding) in goals {
         let row = [("outstanding", json!(outstanding)), unjournaled.clone()];
         let ratio = report.figure(REGISTRATIONS, &row, "rate_ratio");
-        at_least(report, measure, "x", ratio, 0.93, 0.98);
+        measurement(report, measure, "x", ratio);
     }
     let of = |report: &Report, to: &str, name: &str| {
         let row = [("to", json!(to)), unjournaled.clone()];

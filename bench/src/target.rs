@@ -584,14 +584,19 @@ pub(crate) fn binary() -> io::Result<PathBuf> {
     Ok(BUILT.get_or_init(|| built).clone())
 }
 
+/// The cargo profile that writes to this folder.
+fn profile_of(folder: &Path) -> &str {
+    match folder.file_name().and_then(|name| name.to_str()) {
+        Some("debug") => "dev",
+        Some(name) => name,
+        None => "release",
+    }
+}
+
 fn build() -> io::Result<PathBuf> {
     let this = std::env::current_exe()?;
     let here = this.parent().map(PathBuf::from).unwrap_or_default();
-    let profile = if here.ends_with("debug") {
-        "dev"
-    } else {
-        "release"
-    };
+    let profile = profile_of(&here);
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let built = Command::new(cargo)
         .args([
@@ -612,4 +617,18 @@ fn build() -> io::Result<PathBuf> {
         )));
     }
     Ok(here.join("rollcall"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_server_is_built_with_the_profile_of_this_program() {
+        let folders = ["target/debug", "target/release", "target/dist"];
+
+        let profiles = folders.map(|folder| profile_of(Path::new(folder)));
+
+        assert_eq!(profiles, ["dev", "release", "dist"]);
+    }
 }

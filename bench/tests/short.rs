@@ -459,17 +459,17 @@ fn binary() -> &'static PathBuf {
     BINARY.get_or_init(|| {
         let bench = PathBuf::from(env!("CARGO_BIN_EXE_rollcall-bench"));
         let profile = bench.parent().expect("a folder of executables");
-        let name = if profile.ends_with("debug") {
-            "dev"
-        } else {
-            "release"
+        let name = match profile.file_name().and_then(|name| name.to_str()) {
+            Some("debug") | None => "dev",
+            Some(name) => name,
         };
         let built = Command::new(env!("CARGO"))
             .args([
                 "build",
                 "--quiet",
                 "--workspace",
-                "--bins",
+                "--bin",
+                "rollcall",
                 "--examples",
                 "--profile",
                 name,

@@ -1,6 +1,6 @@
 //! Nodes are restarted one after the other, as for an upgrade, under clients that find their servers as the published ones do.
 
-use std::hash::{BuildHasher, RandomState};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -140,7 +140,8 @@ fn spread(nodes: &Nodes) -> io::Result<f64> {
 struct Known {
     lists: Vec<Vec<Address>>,
     next: usize,
-    chance: RandomState,
+    /// With fixed keys, so that every run makes the same choices.
+    chance: BuildHasherDefault<DefaultHasher>,
     choices: u64,
     asked_at: Instant,
     looked_at: Instant,
@@ -151,7 +152,7 @@ impl Known {
         Self {
             lists: vec![all; LISTS],
             next: 0,
-            chance: RandomState::new(),
+            chance: BuildHasherDefault::new(),
             choices: 0,
             asked_at: Instant::now(),
             looked_at: Instant::now(),

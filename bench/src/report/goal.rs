@@ -64,7 +64,9 @@ impl Goal {
             Measured::NotHere(_) => return "not here",
         };
         let reached = |bound: Option<Bound>| bound.is_some_and(|bound| bound.holds(figure));
-        if reached(self.stretch) {
+        if self.must.is_none() && self.stretch.is_none() {
+            "measured"
+        } else if reached(self.stretch) {
             "stretch"
         } else if reached(self.must) {
             "must"
@@ -111,6 +113,22 @@ mod tests {
             stretch: Some(Bound::AtMost(1.25)),
         };
         goal.met()
+    }
+
+    #[test]
+    fn a_figure_without_bounds_has_no_pass_mark() {
+        let goal = Goal {
+            measure: "time against a yardstick",
+            measured: Measured::Figure(1.3),
+            unit: "x",
+            must: None,
+            stretch: None,
+        };
+
+        let row = goal.row();
+
+        let shown = ["must", "stretch", "met"].map(|column| &row[column]);
+        assert_eq!(shown, ["-", "-", "measured"]);
     }
 
     #[test]
