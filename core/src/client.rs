@@ -123,7 +123,7 @@ impl fmt::Display for Nonsense {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Message(error) => error.fmt(f),
-            Self::NoVersion => f.write_str("a list without a version"),
+            Self::NoVersion => f.write_str("the server pushed a provider list without a version"),
         }
     }
 }

@@ -294,14 +294,22 @@ impl fmt::Display for Refusal {
         match self {
             Self::NotNewer { held, given } => write!(f, "version {given} is not newer than {held}"),
             Self::TooManyValues { limit } => {
-                write!(f, "there are {limit} values already, the most there may be")
+                write!(f, "the limit of {limit} stored values is reached")
             }
-            Self::TooManyBytes { limit } => write!(f, "all values together may have {limit} bytes"),
-            Self::TooManyAddresses { limit } => write!(f, "a list may have {limit} addresses"),
+            Self::TooManyBytes { limit } => write!(
+                f,
+                "the stored values would exceed the limit of {limit} bytes"
+            ),
+            Self::TooManyAddresses { limit } => {
+                write!(f, "the list would exceed the limit of {limit} addresses")
+            }
             Self::Reserved { data_info_id } => {
-                write!(f, "{data_info_id} is a setting with an endpoint of its own")
+                write!(
+                    f,
+                    "{data_info_id} is a reserved setting: change it through its own endpoint"
+                )
             }
-            Self::NotStopped => f.write_str("stop pushing first"),
+            Self::NotStopped => f.write_str("pushes are still enabled: stop pushing first"),
         }
     }
 }

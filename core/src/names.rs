@@ -417,19 +417,19 @@ impl fmt::Display for ConnectId {
     }
 }
 
-/// How far a subscriber looks for publishers.
+/// Which publishers a subscriber sees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Scope {
-    /// Publishers of the subscriber's own zone.
+    /// Publishers in the subscriber's zone.
     Zone,
-    /// Publishers of all zones of the data center.
+    /// Publishers in all zones of the local data center.
     DataCenter,
-    /// Publishers of all data centers.
+    /// Publishers in all data centers.
     Global,
 }
 
 impl Scope {
-    /// The scope of this wire text; anything unknown is `Zone`, as in 5.4.2.
+    /// Parses the protocol's name of a scope. A missing or unknown name means `Zone`, as in SOFARegistry 5.4.2.
     pub fn from_wire(text: Option<&str>) -> Self {
         match text {
             Some("dataCenter") => Self::DataCenter,
@@ -438,7 +438,7 @@ impl Scope {
         }
     }
 
-    /// Its text on the wire.
+    /// Returns the protocol's name of the scope: `zone`, `dataCenter` or `global`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Zone => "zone",

@@ -102,9 +102,9 @@ macro_rules! stats {
 
 stats! {
     numbers {
-        /// Client connections that are open.
+        /// Open client connections.
         Gauge "connections" { connections }
-        /// The same by what they speak.
+        /// Open client connections, by protocol.
         Gauge "connections_by_protocol" by "protocol" {
             connections_bolt = "bolt",
             connections_nacos = "nacos",
@@ -125,37 +125,37 @@ stats! {
             closed_operator = "operator",
             closed_stop = "stop",
         }
-        /// Client connections refused before the first byte, by reason.
+        /// Client connections refused before any request was read, by reason.
         Counter "connections_refused_total" by "reason" {
             refused_total_limit = "total_limit",
             refused_per_ip_limit = "per_ip_limit",
             refused_draining = "draining",
             refused_without_tls = "without_tls",
         }
-        /// Client connections that spoke TLS, by what came of it: those that failed were opened before.
+        /// Client connections that used TLS, by outcome. Failed connections are also counted as opened.
         Counter "tls_connections_total" by "outcome" {
             tls_opened = "opened",
             tls_faults = "failed",
         }
 
-        /// Publishers that clients of this node registered.
+        /// Publishers registered by clients of this node.
         Gauge "publishers" { publishers }
-        /// Subscribers that clients of this node registered.
+        /// Subscribers registered by clients of this node.
         Gauge "subscribers" { subscribers }
-        /// Configurators that clients of this node registered.
+        /// Configurators (subscriptions to persistent data) registered by clients of this node.
         Gauge "configurators" { configurators }
-        /// Datums owned, empty ones too.
+        /// Services stored by this node's data role, including empty ones and replicas.
         Gauge "datums" { datums }
-        /// Publishers in the datums owned.
+        /// Publishers stored by this node's data role, including replicas.
         Gauge "stored_publishers" { stored_publishers }
-        /// What owners here say once the first copies of their slots have what it is about: how far those lag.
+        /// Responses and notifications held back until the slot's first replica has the change. A measure of replication lag.
         Gauge "said_awaiting_copies" { said_awaiting_copies }
-        /// Memory of what clients registered: what it takes, and what it may.
+        /// Memory for client registrations in bytes: the amount in use (held) and the limit.
         Gauge "published_bytes" by "of" {
             published_bytes = "held",
             published_bytes_max = "limit",
         }
-        /// Memory by what it is for, reckoned from how many there are of each. The program's own code counts with the first core.
+        /// Estimated memory use in bytes, by purpose. The program's code is counted on the first core.
         Gauge "memory_bytes" by "kind" {
             memory_publishers = "publishers",
             memory_removals = "removals",
@@ -166,22 +166,22 @@ stats! {
             memory_buffers = "buffers",
             memory_program = "program",
         }
-        /// Publishers of connections that we ended, kept for a grace.
+        /// Publishers kept for a grace period after the server closed their connection.
         Gauge "publishers_in_grace" { publishers_in_grace }
-        /// Publishers known from before a restart whose clients have not come back.
+        /// Publishers restored from the journal whose clients have not registered again.
         Gauge "publishers_awaiting" { publishers_awaiting }
 
-        /// Cores whose pushes do not wait for the journal because the disk is slow or fails.
+        /// Cores that push without waiting for the journal because the disk is slow or failing.
         Gauge "journal_degraded" { journal_degraded }
-        /// Bytes that the journal has written.
+        /// Bytes written to the journal.
         Counter "journal_written_bytes_total" { journal_written_bytes }
-        /// Stretches of the journal that the start could not read.
+        /// Damaged ranges of the journal that were skipped at startup.
         Counter "journal_damages_total" { journal_damages }
-        /// Cores whose start may have lacked something that was shown, and was as careful as after a loss of power.
+        /// Cores whose journal may have been missing recent changes at startup, and that recovered as after a power loss.
         Gauge "journal_gaps" { journal_gaps }
-        /// The start did not find what operators had set in earlier lives.
+        /// 1 if the admin settings file of an earlier run was missing at startup, else 0.
         Gauge "operators_lost" { operators_lost }
-        /// Bytes of the journal, by what they are: all files, what live publishers need, each by itself, and what waits for the disk.
+        /// Journal size in bytes: all files (disk), the uncompressed records of live publishers (live), and data not written yet (pending).
         Gauge "journal_bytes" by "of" {
             journal_disk_bytes = "disk",
             journal_live_bytes = "live",
@@ -201,13 +201,13 @@ stats! {
             requests_heartbeat = "heartbeat",
             requests_other = "other",
         }
-        /// Answers given to requests, by outcome.
+        /// Responses sent, by outcome.
         Counter "responses_total" by "outcome" {
             responses_success = "success",
             responses_refused = "refused",
             responses_error = "error",
         }
-        /// Registrations refused because a bound was reached, by bound.
+        /// Registrations refused because a limit was reached, by limit.
         Counter "registrations_refused_total" by "bound" {
             refused_connection_registrations = "registrations_per_connection",
             refused_data_info_ids = "data_info_ids",
@@ -218,47 +218,47 @@ stats! {
             refused_claims = "claims",
             refused_list_bytes = "list_bytes",
         }
-        /// Requests of Nacos clients refused because they are broken, lack something, or ask for what is not served.
+        /// Nacos requests refused as malformed, incomplete or unsupported.
         Counter "nacos_requests_refused_total" { nacos_refused }
-        /// Questions by DNS, by what they were answered: all there is, to come by TCP for it, that they are broken, or nothing in time.
+        /// DNS queries, by result: answered in full (whole), truncated, malformed, or not answered in time (none).
         Counter "dns_questions_total" by "answer" {
             dns_answered = "whole",
             dns_truncated = "truncated",
             dns_malformed = "malformed",
             dns_unanswered = "none",
         }
-        /// Names that are followed because they were asked for by DNS.
+        /// Names that this node subscribes to because of DNS queries.
         Gauge "dns_names" { dns_names }
-        /// Registrations refused because their client has no right to them.
+        /// Registrations refused because the client lacks permission.
         Counter "registrations_denied_total" { refused_denied }
-        /// Registrations refused because what was removed is newer.
+        /// Registrations refused because a newer version was already unregistered.
         Counter "registrations_superseded_total" { refused_superseded }
-        /// Registrations without effect because a newer one was held.
+        /// Registrations that had no effect because a newer version was already stored.
         Counter "registrations_stale_total" { registrations_stale }
-        /// Removals forgotten before their time because too many followed: an older registration that comes late may be shown again.
+        /// Tombstones evicted early because there were too many. A delayed older registration may then reappear.
         Counter "removals_forgotten_early_total" { removals_forgotten_early }
 
-        /// Lists that would have lost most of what they showed to ends of connections, and were held.
+        /// Times that removals were delayed because a service would have lost most of its publishers to closed connections.
         Counter "lists_protected_total" { lists_protected }
-        /// Ownerships that went on without the word of a session that is up and silent.
+        /// Slot takeovers that completed after a timeout because a live session node did not resend its registrations.
         Counter "takeovers_without_a_session_total" { takeovers_without_a_session }
-        /// Slots of which an owner held something else than a session had said, and asked it for its word.
+        /// Slots resynchronized because the owner's data differed from a session node's digest.
         Counter "divergences_repaired_total" { divergences_repaired }
-        /// Versions given to datums.
+        /// New versions assigned to provider lists.
         Counter "datum_versions_total" { datum_versions }
         /// Push bodies encoded. Each is shared by all subscribers of its scope and zone.
         Counter "push_bodies_encoded_total" { bodies_encoded }
-        /// Bytes of push bodies that are held for late subscribers.
+        /// Bytes of encoded push bodies cached for later subscribers.
         Gauge "push_bodies_held_bytes" { bodies_bytes }
-        /// Services that cores follow in other data centers, for subscribers of scope global.
+        /// Services subscribed to in other data centers for subscribers with global scope.
         Gauge "center_services" { center_services }
-        /// Other data centers that cores do not reach: what they published stays as it was.
+        /// Other data centers that are unreachable, counted per core. Their last known publishers are still served.
         Gauge "centers_lost" { centers_lost }
-        /// Lists of other data centers for which there is no memory: those before them stay.
+        /// Provider lists from other data centers dropped for lack of memory. The previous list is still served.
         Counter "center_lists_refused_total" { center_lists_refused }
-        /// Pushes handed to the kernel, retries included.
+        /// Pushes sent, including retries.
         Counter "pushes_sent_total" { pushes_sent }
-        /// Pushes that ended, by outcome.
+        /// Completed pushes, by outcome.
         Counter "pushes_ended_total" by "outcome" {
             pushes_acknowledged = "acknowledged",
             pushes_refused = "refused",
@@ -266,13 +266,13 @@ stats! {
             pushes_lost = "connection_closed",
             pushes_too_long = "too_long",
         }
-        /// Pushes sent again.
+        /// Pushes resent after a failure or timeout.
         Counter "pushes_retried_total" { pushes_retried }
-        /// Versions that a subscriber never needed, because a newer one replaced them before they were sent.
+        /// Always 0: versions that are replaced before they are pushed are not counted.
         Counter "pushes_replaced_total" { pushes_replaced }
-        /// Pushes withheld because an operator has stopped pushing.
+        /// Pushes withheld because an operator stopped pushing.
         Counter "pushes_withheld_total" { pushes_withheld }
-        /// Pushes sent and not acknowledged.
+        /// Pushes sent and not yet acknowledged.
         Gauge "pushes_in_flight" { pushes_in_flight }
 
         /// Bytes received from clients.
@@ -281,7 +281,7 @@ stats! {
         Counter "sent_bytes_total" { sent_bytes }
         /// Frames received.
         Counter "frames_received_total" { frames_received }
-        /// Frames that could not be taken, by reason.
+        /// Invalid frames received, by reason.
         Counter "frames_bad_total" by "reason" {
             frames_bad_protocol = "protocol",
             frames_bad_type = "type",
@@ -292,29 +292,29 @@ stats! {
             frames_bad_class = "class",
             frames_bad_body = "body",
         }
-        /// Work dropped, by reason.
+        /// Stale or unknown completions, messages and responses that were dropped, by reason.
         Counter "dropped_total" by "reason" {
             dropped_stale_completion = "stale_completion",
             dropped_stale_message = "stale_message",
             dropped_stale_response = "stale_response",
             dropped_unknown_response = "unknown_response",
         }
-        /// Times that the completion queue of the network ring overflowed.
+        /// Overflows of the network ring's io_uring completion queue.
         Counter "ring_overflows_total" { ring_overflows }
-        /// Completions that the kernel has dropped for want of memory; all connections of the core are closed then.
+        /// Completions that the kernel dropped for lack of memory. The core then closes all its connections.
         Counter "ring_lost_completions_total" { ring_lost_completions }
-        /// Connections freed although the kernel never ended what was under way.
+        /// Connections released although the kernel never completed their pending operations.
         Counter "connections_abandoned_total" { connections_abandoned }
-        /// Times that the ring's buffers were used up.
+        /// Times that the network ring ran out of receive buffers.
         Counter "ring_buffers_exhausted_total" { ring_buffers_exhausted }
 
         /// Messages sent to other cores.
         Counter "mesh_messages_total" { mesh_messages }
-        /// Batches sent to other cores.
+        /// Message batches sent to other cores.
         Counter "mesh_batches_total" { mesh_batches }
-        /// Times that a request waited for credit of another core.
+        /// Times that a request waited because another core applied backpressure.
         Counter "mesh_waits_total" { mesh_waits }
-        /// What waits in queues, by queue.
+        /// Items or bytes waiting in internal queues, by queue.
         Gauge "queue_depth" by "queue" {
             queue_outbox = "outbox",
             queue_parked_requests = "parked_requests",
@@ -323,19 +323,19 @@ stats! {
             queue_write_bytes = "write_bytes",
             queue_partial_bytes = "partial_frame_bytes",
         }
-        /// Times that the core took no turn for seconds: the process was stopped, the machine paused, or the CPU taken.
+        /// Event loop stalls of 2 seconds or more, as when the process is stopped, the machine is paused or the CPU is starved.
         Counter "standstills_total" { standstills }
-        /// Milliseconds that the core stood still.
+        /// Time spent in event loop stalls, in milliseconds.
         Counter "standstill_milliseconds_total" { standstill_ms }
-        /// Milliseconds that the core's thread had a CPU.
+        /// CPU time used by the core's thread, in milliseconds.
         Counter "cpu_milliseconds_total" { cpu_ms }
-        /// Turns of the core's loop.
+        /// Event loop iterations.
         Counter "turns_total" { turns }
-        /// Turns that began later than due by more than a tick.
+        /// Always 0: late event loop iterations are not counted. Stalls are counted in standstills_total.
         Counter "turns_late_total" { turns_late }
     }
     times {
-        /// How long a change takes to be known by its subscribers, by stage.
+        /// Time for a change to reach its subscribers, in seconds, by stage. The stages change_to_notice and notice_to_body are not measured and stay empty.
         "push_latency_seconds" by "stage" {
             push_change_to_notice = "change_to_notice",
             push_notice_to_body = "notice_to_body",

@@ -90,17 +90,19 @@ impl FrameError {
 impl fmt::Display for FrameError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
-            Self::UnknownProtocol { code } => write!(f, "protocol {code:#04x}: must be 1 or 2"),
+            Self::UnknownProtocol { code } => {
+                write!(f, "unknown Bolt protocol {code:#04x}: must be 1 or 2")
+            }
             Self::UnknownVersion { version } => {
                 write!(f, "version {version} of protocol 2: must be 1 or 2")
             }
             Self::UnknownType { code } => write!(f, "frame type {code}: must be 0, 1 or 2"),
             Self::UnknownCommand { type_byte, code } => {
-                write!(f, "command {code} in a frame of type {type_byte}")
+                write!(f, "unknown command {code} in a frame of type {type_byte}")
             }
             Self::BadSwitch { switch } => write!(f, "switch {switch:#04x}: must be below 0x80"),
-            Self::UnknownStatus { code } => write!(f, "response status {code:#06x}"),
-            Self::NegativeLength { part, length } => write!(f, "{part} of {length} bytes"),
+            Self::UnknownStatus { code } => write!(f, "unknown response status {code:#06x}"),
+            Self::NegativeLength { part, length } => write!(f, "negative {part} length {length}"),
             Self::ClassTooLong { bytes, limit } => {
                 write!(f, "class name of {bytes} bytes: limit is {limit}")
             }
@@ -110,7 +112,7 @@ impl fmt::Display for FrameError {
             Self::WrongCrc { sent, computed } => {
                 write!(
                     f,
-                    "checksum {sent:#010x} of a frame whose checksum is {computed:#010x}"
+                    "checksum mismatch: the frame has {sent:#010x}, computed {computed:#010x}"
                 )
             }
         }

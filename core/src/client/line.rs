@@ -48,7 +48,7 @@ pub struct Silent;
 
 impl fmt::Display for Silent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("it gives no sign of life")
+        f.write_str("the server does not answer heartbeats")
     }
 }
 

@@ -11,9 +11,9 @@ use crate::message::Boxes;
 use crate::names::Name;
 use crate::version::DatumVersion;
 
-/// One provider of a service: a text as it was published, mostly an address like `10.0.0.7:12200?weight=50`.
+/// One provider of a service: a published string, usually an address such as `10.0.0.7:12200?weight=50`.
 ///
-/// It can be used as that text, and taken apart by [`address`](Self::address) and [`parameter`](Self::parameter).
+/// It dereferences to that string. [`address`](Self::address) and [`parameter`](Self::parameter) return its parts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Provider {
     text: Arc<str>,
@@ -26,7 +26,7 @@ pub struct Provider {
 const WEIGHT: u32 = 100;
 
 impl Provider {
-    /// One that has published this text.
+    /// Creates a provider from a published string, its zone and its data center.
     pub fn new(text: &str, zone: &str, data_center: &str) -> Self {
         Self::of(text, zone.into(), data_center.into())
     }
@@ -41,29 +41,29 @@ impl Provider {
         }
     }
 
-    /// In which zone it is.
+    /// Returns the provider's zone.
     pub fn zone(&self) -> &str {
         &self.zone
     }
 
-    /// In which data center it is.
+    /// Returns the provider's data center.
     pub fn data_center(&self) -> &str {
         &self.data_center
     }
 
-    /// Where it is called: its text without a scheme in front, and without path and parameters behind.
+    /// Returns the address: the published string without its scheme, path and query parameters.
     pub fn address(&self) -> &str {
         let address = self.text.split_once("://");
         let address = address.map_or(&*self.text, |(_, address)| address);
         address.split(['/', '?']).next().unwrap_or_default()
     }
 
-    /// What it says of itself under this name: `50` for `weight` in `10.0.0.7:12200?weight=50`.
+    /// Returns the value of a query parameter, without decoding it. For example, `weight` is `50` in `10.0.0.7:12200?weight=50`.
     pub fn parameter(&self, name: &str) -> Option<&str> {
         parameter(&self.text, name)
     }
 
-    /// How often it wants to be called beside others: what it says as `weight`, else 100.
+    /// Returns the load balancing weight: the `weight` parameter, or 100 if it is missing or not a non-negative integer.
     pub fn weight(&self) -> u32 {
         self.weight
     }
@@ -89,9 +89,9 @@ impl fmt::Display for Provider {
     }
 }
 
-/// All providers of a service at one time. A copy costs nothing.
+/// A snapshot of the providers of a service. Cloning it is cheap.
 ///
-/// It can be used as a slice of [`Provider`]s. A text that two have published stands there twice.
+/// It dereferences to a slice of [`Provider`]s. A string that two publishers registered appears twice.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct List(Arc<[Provider]>);
 
@@ -118,19 +118,19 @@ impl<'a> IntoIterator for &'a List {
     }
 }
 
-/// What a subscriber is told: who is there, and what is different from what it was told before.
+/// An update of a subscription: the current providers, and the difference from the previous list.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Change {
-    /// Everybody who is there.
+    /// All current providers.
     pub list: List,
-    /// Those who were not.
+    /// The providers that were added.
     pub came: Vec<Provider>,
-    /// Those who are no more.
+    /// The providers that were removed.
     pub went: Vec<Provider>,
 }
 
 impl Change {
-    /// What lies between two lists.
+    /// Computes the change from `before` to `list`.
     pub fn between(before: &List, list: List) -> Self {
         Self {
             came: beyond(&list, before).cloned().collect(),

@@ -61,7 +61,7 @@ impl Data {
         let missing = self.awaiting.as_ref().filter(|it| it.is_extended());
         let missing = missing.map(|awaiting| {
             let (left, replayed) = (self.awaited, awaiting.replayed());
-            format!("{left} of {replayed} publishers from before the restart are missing")
+            format!("{left} of {replayed} publishers have not registered again since the restart")
         });
         self.journal.trouble().or(missing)
     }

@@ -71,10 +71,7 @@ impl fmt::Display for HessianError {
             }
             Self::UnknownTag { tag, .. } => write!(f, "unknown tag {tag:#04x}"),
             Self::Unexpected { tag, wanted, .. } => write!(f, "tag {tag:#04x} instead of {wanted}"),
-            Self::BadText { byte, .. } => write!(
-                f,
-                "byte {byte:#04x} in a text: not UTF-16 in 1 to 3 bytes a unit"
-            ),
+            Self::BadText { byte, .. } => write!(f, "invalid byte {byte:#04x} in a string"),
             Self::BadLength {
                 what,
                 length,
@@ -83,7 +80,7 @@ impl fmt::Display for HessianError {
             } => write!(f, "{what} {length}: must be 0 to {limit}"),
             Self::BadIndex {
                 table, index, len, ..
-            } => write!(f, "{table} {index} of {len}"),
+            } => write!(f, "{table} index {index} is out of range ({len} defined)"),
             Self::TooDeep { limit, .. } => write!(f, "values nested deeper than {limit}"),
             Self::TooManyValues { limit, .. } => write!(f, "more than {limit} values"),
             Self::TooManyClasses { limit, .. } => write!(f, "more than {limit} class definitions"),

@@ -66,6 +66,24 @@ pub enum Kind {
 }
 
 impl Kind {
+    /// Its name in error messages.
+    fn name(self) -> &'static str {
+        match self {
+            Self::Hello => "hello",
+            Self::Challenge => "challenge",
+            Self::Proof => "proof",
+            Self::Welcome => "welcome",
+            Self::Confirm => "confirm",
+            Self::Refusal => "refusal",
+            Self::Alive => "alive",
+            Self::Stream => "stream",
+            Self::Request => "request",
+            Self::Reply => "reply",
+            Self::Unserved => "unserved",
+            Self::Notice => "notice",
+        }
+    }
+
     fn of(byte: u8) -> Option<Self> {
         let kinds = [
             Self::Hello,
@@ -109,10 +127,10 @@ impl fmt::Display for FrameError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::TooLong { bytes, max } => write!(f, "frame of {bytes} bytes: limit is {max}"),
-            Self::Checksum => f.write_str("frame with a wrong checksum"),
-            Self::UnknownKind(kind) => write!(f, "frame of the unknown kind {kind}"),
-            Self::Unexpected(kind) => write!(f, "{kind:?} has no place here"),
-            Self::Body(kind) => write!(f, "{kind:?} with a body that is none"),
+            Self::Checksum => f.write_str("frame checksum mismatch"),
+            Self::UnknownKind(kind) => write!(f, "unknown frame type {kind}"),
+            Self::Unexpected(kind) => write!(f, "unexpected {} frame", kind.name()),
+            Self::Body(kind) => write!(f, "malformed {} frame", kind.name()),
         }
     }
 }

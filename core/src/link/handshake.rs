@@ -65,7 +65,7 @@ impl fmt::Display for Failed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Refused(refusal) => write!(f, "refused: {refusal}"),
-            Self::RefusedByPeer(reason) => write!(f, "it refuses us: {reason}"),
+            Self::RefusedByPeer(reason) => write!(f, "refused by the peer: {reason}"),
         }
     }
 }
@@ -319,6 +319,7 @@ impl Handshake {
                 return Err(Refusal::Peer {
                     meant: meant.clone(),
                     is: is.node,
+                    name: is.label(),
                     incarnation: is.incarnation,
                 });
             }

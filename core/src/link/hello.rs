@@ -33,6 +33,13 @@ pub struct Identity {
     pub advertised: Advertised,
 }
 
+impl Identity {
+    /// The node's name and address, for messages.
+    pub(super) fn label(&self) -> Box<str> {
+        format!("{} ({})", self.name, self.advertised.links).into()
+    }
+}
+
 /// Where a node is reached, as `host:port`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Advertised {
@@ -213,8 +220,8 @@ impl fmt::Display for Meant {
         match self {
             Self::Address(address) => f.write_str(address),
             Self::Node { node, incarnation } => {
-                write!(f, "node {}", node.0)?;
-                incarnation.map_or(Ok(()), |life| write!(f, " in its life {life}"))
+                write!(f, "node {:016x}", node.0)?;
+                incarnation.map_or(Ok(()), |life| write!(f, "  (incarnation {life:016x})"))
             }
         }
     }

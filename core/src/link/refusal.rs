@@ -55,6 +55,8 @@ pub enum Refusal {
         meant: Meant,
         /// Who is there.
         is: NodeId,
+        /// Its name and address.
+        name: Box<str>,
         /// In which life.
         incarnation: u64,
     },
@@ -64,7 +66,7 @@ pub enum Refusal {
     Twin {
         /// The id.
         node: NodeId,
-        /// Where the two are reached.
+        /// The name and address of each.
         at: [Box<str>; 2],
     },
     /// TLS with it did not come about.
@@ -180,18 +182,18 @@ impl fmt::Display for Reason {
     /// What who was refused should look at.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Rubbish => "we do not speak as nodes do",
-            Self::Silence => "we took too long to say who we are",
-            Self::Full => "it has as many links as it may have",
-            Self::Version => "no protocol is spoken by both: upgrade the older of the two",
-            Self::Cluster => "it belongs to another cluster: compare [cluster] name, and whether a data directory is from elsewhere",
-            Self::Secret => "its secret is not ours: compare the files in [cluster] secret_file",
-            Self::Peer => "it is not the node that we meant, or in another life",
-            Self::Myself => "we have dialled ourselves",
-            Self::Twin => "another node with our id lives: one of the two has a copy of the other's data directory",
-            Self::Clock => "its clock is more than 10 min from ours: set both right",
-            Self::Unserved => "nobody there takes links of this purpose",
-            Self::Tls => "we do not speak TLS as it wants it: compare [tls] of both nodes, and for whom our certificate is",
+            Self::Rubbish => "the peer received data that is not the cluster protocol",
+            Self::Silence => "the handshake timed out",
+            Self::Full => "the peer has reached its limit of cluster connections",
+            Self::Version => "the nodes have no protocol version in common: upgrade the older node",
+            Self::Cluster => "the peer belongs to another cluster: compare [cluster] name on both nodes, and check that neither data directory comes from another cluster",
+            Self::Secret => "the cluster secrets differ: compare [cluster] secret_file on both nodes",
+            Self::Peer => "the peer is not the expected node, or has restarted",
+            Self::Myself => "this node connected to itself",
+            Self::Twin => "another running node has the same node id: one of them uses a copy of the other's data directory",
+            Self::Clock => "the clocks differ by more than 10 minutes: synchronize both clocks",
+            Self::Unserved => "the peer does not serve this type of connection",
+            Self::Tls => "the TLS settings do not match: compare [tls] on both nodes, and check the names in this node's certificate",
         })
     }
 }
@@ -219,7 +221,7 @@ impl Refusal {
     pub fn twin(one: &Identity, other: &Identity) -> Self {
         Self::Twin {
             node: one.node,
-            at: [one, other].map(|twin| twin.advertised.links.clone()),
+            at: [one, other].map(|twin| twin.label()),
         }
     }
 }
@@ -230,50 +232,54 @@ impl fmt::Display for Refusal {
             Self::Rubbish(error) => error.fmt(f),
             Self::Version { theirs, ours } => write!(
                 f,
-                "it speaks protocol {theirs}, we {ours}: upgrade the older of the two"
+                "the peer supports protocol versions {theirs}, this node {ours}: upgrade the older node"
             ),
             Self::Cluster { theirs, ours } => {
                 write!(
                     f,
-                    "it belongs to cluster {theirs:?}, we to {ours:?}: compare [cluster] name"
+                    "the peer belongs to cluster {theirs:?}, this node to {ours:?}: compare [cluster] name"
                 )
             }
             Self::Secret(fault) => fault.fmt(f),
             Self::OtherFoundation { theirs, ours } => write!(
                 f,
-                "its cluster {theirs:016x} has the name of ours, {ours:016x}, and was founded apart from it: one of the two data directories is from elsewhere"
+                "the peer's cluster (id {theirs:016x}) has the same name as this one (id {ours:016x}) but was created separately: one of the data directories comes from another cluster"
             ),
             Self::OldGeneration { theirs, ours } => write!(
                 f,
-                "it decides by generation {theirs} of the cluster, which is at {ours}: it has to join anew, with an empty data directory"
+                "the peer is a meta node of cluster generation {theirs}, but the cluster is at generation {ours}: the peer must rejoin with an empty data directory"
             ),
             Self::LaterGeneration { theirs, ours } => write!(
                 f,
-                "the cluster was begun anew, in generation {theirs}, without this meta node, which decides by generation {ours}: it has to join anew, with an empty data directory"
+                "the cluster was recovered as generation {theirs} without this meta node, which is at generation {ours}: this node must rejoin with an empty data directory"
             ),
             Self::Peer {
                 meant,
                 is,
+                name,
                 incarnation,
             } => write!(
                 f,
-                "{meant} was meant, and there is node {} in its life {incarnation}",
+                "expected {meant}, but reached {name}, which is node {:016x} (incarnation {incarnation:016x})",
                 is.0
             ),
-            Self::Myself => f.write_str("we have dialled ourselves"),
+            Self::Myself => f.write_str("this node connected to itself"),
             Self::Twin {
                 node,
                 at: [one, other],
             } => write!(
                 f,
-                "both {one} and {other} are node {}: one of the two has a copy of the other's data directory, which must go",
+                "{one} and {other} have the same node id {:016x}: one of them uses a copy of the other's data directory; remove the copy",
                 node.0
             ),
             Self::Tls(fault) => fault.fmt(f),
             Self::Clock { ahead_ms } => {
                 let apart = Duration::from_millis(ahead_ms.unsigned_abs()).as_secs();
                 let side = if *ahead_ms > 0 { "ahead of" } else { "behind" };
-                write!(f, "its clock is {apart} s {side} ours: set both right")
+                write!(
+                    f,
+                    "the peer's clock is {apart} s {side} this node's: synchronize both clocks"
+                )
             }
         }
     }
@@ -282,11 +288,11 @@ impl fmt::Display for Refusal {
 impl fmt::Display for SecretFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Differs => "its secret is not ours: compare the files in [cluster] secret_file",
+            Self::Differs => "the cluster secrets differ: compare [cluster] secret_file on both nodes",
             Self::TheyHaveNone => {
-                "it has no secret, and we have one: set [cluster] secret_file there"
+                "the peer has no cluster secret, but this node has one: set [cluster] secret_file on the peer"
             }
-            Self::WeHaveNone => "it has a secret, and we have none: set [cluster] secret_file here",
+            Self::WeHaveNone => "the peer has a cluster secret, but this node has none: set [cluster] secret_file on this node",
         })
     }
 }
@@ -295,15 +301,15 @@ impl fmt::Display for TlsFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::TheyHaveNone => f.write_str(
-                "it speaks in the clear, and [tls] links = \"require\" here: set [tls] certificate, key and authority there",
+                "the peer does not use TLS, but this node has [tls] links = \"require\": set [tls] certificate, key and authority on the peer",
             ),
             Self::WeHaveNone => f.write_str(
-                "it speaks TLS, and we have nothing to show: set [tls] certificate, key and authority here",
+                "the peer uses TLS, but this node has no certificate: set [tls] certificate, key and authority on this node",
             ),
-            Self::Unmet(why) => write!(f, "no TLS: {why}"),
+            Self::Unmet(why) => write!(f, "TLS handshake failed: {why}"),
             Self::Another { is_for, says } => write!(
                 f,
-                "its certificate is for {is_for}, and it is {says}: `rollcall tls sign` makes one that is for it"
+                "the peer's certificate is for {is_for}, but the peer is {says}: issue a matching certificate with `rollcall tls sign`"
             ),
         }
     }

@@ -76,15 +76,17 @@ impl fmt::Display for MessageError {
             Self::UnknownClass { class } => {
                 write!(f, "No user processor found for request: {class}")
             }
-            Self::UnknownCodec { codec } => write!(f, "codec {codec}: only 1 (Hessian) is known"),
-            Self::NoBody => f.write_str("the content is empty"),
+            Self::UnknownCodec { codec } => {
+                write!(f, "codec {codec}: only 1 (Hessian) is supported")
+            }
+            Self::NoBody => f.write_str("the message body is empty"),
             Self::Malformed(error) => error.fmt(f),
-            Self::WrongClass { class } => write!(f, "the content is a {class}"),
-            Self::NotPacked => f.write_str("a packed list cannot be unpacked"),
+            Self::WrongClass { class } => write!(f, "unexpected class {class} in the message body"),
+            Self::NotPacked => f.write_str("cannot decompress the provider list"),
             Self::OverLimit { field, size, limit } => {
                 write!(f, "{field} of size {size}: limit is {limit}")
             }
-            Self::NotText { field } => write!(f, "{field} has half a surrogate pair"),
+            Self::NotText { field } => write!(f, "{field} contains an unpaired UTF-16 surrogate"),
         }
     }
 }

@@ -123,16 +123,19 @@ impl fmt::Display for ClusterRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Founded(ClusterId(id)) => {
-                write!(f, "the cluster has begun already, as {id:016x}")
+                write!(f, "the cluster already exists, with id {id:016x}")
             }
             Self::Ended { incarnation } => {
-                write!(f, "process {incarnation:016x} was declared gone")
+                write!(
+                    f,
+                    "incarnation {incarnation:016x} of this node was already marked as down"
+                )
             }
             Self::TooManyNodes { limit } => {
-                write!(f, "there are {limit} nodes already, the most there may be")
+                write!(f, "the cluster has reached the limit of {limit} nodes")
             }
             Self::Operators(refusal) => refusal.fmt(f),
-            Self::NotEmpty => f.write_str("operators have set something in the cluster already"),
+            Self::NotEmpty => f.write_str("the cluster already has admin settings"),
         }
     }
 }

@@ -71,10 +71,14 @@ pub enum NotCommitted {
 impl std::fmt::Display for NotCommitted {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
-            Self::NoLeader => "no meta node leads a majority that can be reached",
-            Self::Busy => "too many commands are under way",
-            Self::Unknown => "the leader was lost before it answered; the command may be taken yet",
-            Self::Broken => "this meta node cannot write its log",
+            Self::NoLeader => {
+                "no Raft leader: a majority of the meta nodes must be up and reachable"
+            }
+            Self::Busy => "too many commands are in progress; retry later",
+            Self::Unknown => {
+                "the Raft leader was lost before it responded; the command may still be applied"
+            }
+            Self::Broken => "this meta node cannot write its Raft log",
         })
     }
 }

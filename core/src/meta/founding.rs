@@ -63,8 +63,8 @@ pub enum Waiting {
     },
     /// A node was given something else.
     Differs {
-        /// Which node.
-        id: NodeId,
+        /// The address of that node.
+        address: Name,
         /// What it was given.
         charter: Charter,
     },
@@ -72,13 +72,15 @@ pub enum Waiting {
     Twice {
         /// Which node.
         id: NodeId,
+        /// The addresses that lead to it.
+        addresses: Vec<Name>,
     },
     /// This node itself answers at no listed address.
     NotListed,
     /// All agree, and another one begins.
     Founder {
-        /// Which node.
-        id: NodeId,
+        /// The address of that node.
+        address: Name,
     },
 }
 
@@ -86,22 +88,24 @@ impl fmt::Display for Waiting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Silent { addresses } => {
-                write!(f, "no answer from {}", addresses.join(", "))
+                write!(f, "no response from {}", addresses.join(", "))
             }
-            Self::Differs { id, charter } => write!(
+            Self::Differs { address, charter } => write!(
                 f,
-                "node {:016x} was started for cluster {} with the list {}: give all the same",
-                id.0,
+                "the node at {address} was started for cluster {} with the meta nodes {}: give every node the same cluster name and list",
                 charter.name,
                 charter.listed.join(",")
             ),
-            Self::Twice { id } => write!(
+            Self::Twice { id, addresses } => write!(
                 f,
-                "two addresses lead to node {:016x}: list it once, or empty the copied data directory",
+                "{} lead to the same node {:016x}: list it once, or empty the copied data directory",
+                addresses.join(" and "),
                 id.0
             ),
-            Self::NotListed => f.write_str("this node answers at none of the listed addresses"),
-            Self::Founder { id } => write!(f, "node {:016x} is to begin the cluster", id.0),
+            Self::NotListed => f.write_str("none of the listed meta addresses leads to this node"),
+            Self::Founder { address } => {
+                write!(f, "waiting for the node at {address} to create the cluster")
+            }
         }
     }
 }
@@ -109,6 +113,12 @@ impl fmt::Display for Waiting {
 /// What a node does that does not vote yet, with what was answered at each listed address; its own is among them.
 pub fn next_step(me: &Introduction, answers: &[Option<Introduction>]) -> Step {
     let present = || answers.iter().flatten();
+    let addresses_of = |id: NodeId| {
+        let listed = me.charter.listed.iter().zip(answers);
+        let found = listed.filter(move |(_, answer)| answer.as_ref().is_some_and(|it| it.id == id));
+        found.map(|(address, _)| address.clone())
+    };
+    let address_of = |id| addresses_of(id).next().unwrap_or_default();
     let same_name = |other: &&Introduction| other.charter.name == me.charter.name;
     let mut members = present().filter(same_name).filter(|other| other.belongs);
     if let Some(member) = members.find(|other| other.id != me.id) {
@@ -116,7 +126,7 @@ pub fn next_step(me: &Introduction, answers: &[Option<Introduction>]) -> Step {
     }
     if let Some(other) = present().find(|other| other.charter != me.charter) {
         return Step::Wait(Waiting::Differs {
-            id: other.id,
+            address: address_of(other.id),
             charter: other.charter.clone(),
         });
     }
@@ -133,11 +143,16 @@ pub fn next_step(me: &Introduction, answers: &[Option<Introduction>]) -> Step {
     let ids: Vec<_> = present().map(|other| other.id).collect();
     let mut seen = BTreeSet::new();
     if let Some(id) = ids.iter().find(|id| !seen.insert(**id)) {
-        return Step::Wait(Waiting::Twice { id: *id });
+        return Step::Wait(Waiting::Twice {
+            id: *id,
+            addresses: addresses_of(*id).collect(),
+        });
     }
     match seen.first() {
         _ if !seen.contains(&me.id) => Step::Wait(Waiting::NotListed),
-        Some(first) if *first != me.id => Step::Wait(Waiting::Founder { id: *first }),
+        Some(first) if *first != me.id => Step::Wait(Waiting::Founder {
+            address: address_of(*first),
+        }),
         _ => Step::Found(ids),
     }
 }
@@ -174,7 +189,9 @@ mod tests {
 
         let ids = [30, 10, 20].map(NodeId).to_vec();
         assert_eq!(step(10, all.clone()), Step::Found(ids));
-        let founder = Step::Wait(Waiting::Founder { id: NodeId(10) });
+        let founder = Step::Wait(Waiting::Founder {
+            address: LISTED[1].into(),
+        });
         assert_eq!(step(20, all.clone()), founder);
         assert_eq!(step(30, all), founder);
     }
@@ -218,10 +235,12 @@ mod tests {
         for other in [of_cluster(20, "test"), longer] {
             let answers = [Some(node(10)), Some(other.clone()), Some(node(30))];
 
-            let Introduction { id, charter, .. } = other;
-            let differs = Waiting::Differs { id, charter };
+            let differs = Waiting::Differs {
+                address: LISTED[1].into(),
+                charter: other.charter,
+            };
             assert!(
-                differs.to_string().contains("give all the same"),
+                differs.to_string().contains("the node at 10.0.0.2:9614"),
                 "{differs}"
             );
             assert_eq!(step(10, answers), Step::Wait(differs));
@@ -240,7 +259,10 @@ mod tests {
         let copied = [Some(node(10)), Some(node(10)), Some(node(30))];
         let strangers = [20, 30, 40].map(|id| Some(node(id)));
 
-        let twice = Step::Wait(Waiting::Twice { id: NodeId(10) });
+        let twice = Step::Wait(Waiting::Twice {
+            id: NodeId(10),
+            addresses: vec![LISTED[0].into(), LISTED[1].into()],
+        });
         assert_eq!(step(10, copied), twice);
         assert_eq!(step(10, strangers), Step::Wait(Waiting::NotListed));
     }

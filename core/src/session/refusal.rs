@@ -161,12 +161,12 @@ impl fmt::Display for Refusal {
             ),
             Self::TooManyServices => write!(
                 f,
-                "this core knows {} services, which is the limit",
+                "this server core holds {} services, which is the limit",
                 limits::SERVICES_PER_CORE_MAX
             ),
             Self::TooManyBytes { limit } => write!(
                 f,
-                "what clients of this node register may take {limit} bytes, and this is more: [session] published_bytes_max"
+                "registrations on this node would exceed the memory limit of {limit} bytes; see [session] published_bytes_max"
             ),
             Self::TooManyZones => write!(
                 f,
@@ -175,24 +175,24 @@ impl fmt::Display for Refusal {
             ),
             Self::TooManyClaims => write!(
                 f,
-                "{} connections declare this registration id, which is the limit",
+                "{} connections use this registration id, which is the limit",
                 limits::CLAIMS_PER_REGISTRATION_MAX
             ),
             Self::ListTooLong { bytes_max } => write!(
                 f,
-                "the list of this service would take more than {bytes_max} bytes, which is the limit"
+                "the provider list of this service would exceed the limit of {bytes_max} bytes"
             ),
             Self::LongerThanAnyList { bytes_max } => write!(
                 f,
-                "this publisher alone takes more than the {bytes_max} bytes that the list of a service may take"
+                "the data of this publisher alone exceeds the limit of {bytes_max} bytes"
             ),
             Self::Denied(who) => write!(
                 f,
-                "{who} may not do this: `rollcall access add-key` gives rights"
+                "permission denied for {who}; grant access with `rollcall access add-key`"
             ),
             Self::Superseded { by } => write!(
                 f,
-                "this registration was taken back at version {}: register it again, or under a higher version",
+                "this registration was unregistered at version {}: register it again, or use a higher version",
                 by.version
             ),
         }

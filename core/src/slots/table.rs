@@ -367,14 +367,17 @@ impl Table {
         nodes.sort_unstable_by_key(|node| node.id);
         sessions.sort_unstable_by_key(|session| session.node);
         if let Some(pair) = nodes.windows(2).find(|pair| pair[0].id == pair[1].id) {
-            return Err(format!("node {} is there twice", pair[0].id.0));
+            return Err(format!(
+                "node {} appears twice in the slot table",
+                pair[0].id.0
+            ));
         }
         if let Some(pair) = sessions
             .windows(2)
             .find(|pair| pair[0].node == pair[1].node)
         {
             return Err(format!(
-                "the session of node {} is there twice",
+                "the session of node {} appears twice in the slot table",
                 pair[0].node.0
             ));
         }

@@ -1,4 +1,6 @@
-//! Publishes an address, and shows what the registry tells of it: `cargo run -p rollcall-client --example echo -- 127.0.0.1:9603`.
+//! Publishes an address, then subscribes to the service and prints its providers.
+//!
+//! Run it with `cargo run -p rollcall-client --example echo -- 127.0.0.1:9603`.
 
 use rollcall_client::{Client, Error};
 
@@ -8,7 +10,7 @@ fn main() -> Result<(), Error> {
     let registry = Client::connect(nodes)?;
     let echo = registry.publish("com.example.Echo", ["10.0.0.7:12200?weight=50"])?;
 
-    // The first list may be older than what was just published.
+    // The first push may not include the new provider yet.
     let mut lists = registry.subscribe("com.example.Echo")?;
     let change = lists.find(|change| !change.list.is_empty());
     for provider in &change.unwrap_or_default().list {

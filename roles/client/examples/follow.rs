@@ -1,4 +1,6 @@
-//! Shows who comes and goes: `cargo run -p rollcall-client --features tokio --example follow -- 127.0.0.1:9603 com.example.Echo`.
+//! Prints the providers of a service as they are added and removed.
+//!
+//! Run it with `cargo run -p rollcall-client --features tokio --example follow -- 127.0.0.1:9603 com.example.Echo`.
 
 use rollcall_client::Error;
 use rollcall_client::tokio::Client;

@@ -1,7 +1,7 @@
-//! Whom to call: the usual ways to pick one provider from a list.
+//! Load balancing: common ways to pick one provider from a list.
 //!
-//! A provider says its weight itself, as `weight=50` behind its address; without a word it has 100, and with 0 it is called only where all have 0.
-//! Nothing is picked from an empty list.
+//! A provider sets its weight with a parameter, as in `10.0.0.7:80?weight=50`. The default is 100. The weighted functions pick a provider
+//! with weight 0 only if all providers have weight 0. Every function returns `None` for an empty list.
 //!
 //! ```
 //! use rollcall_client::{Provider, balance};
@@ -19,12 +19,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use crate::Provider;
 use crate::clock;
 
-/// Any, as often as its weight says.
+/// Picks a random provider, in proportion to its weight.
 pub fn random(providers: &[Provider]) -> Option<&Provider> {
     at(providers, clock::random())
 }
 
-/// One on this host, as it stands in its address, if there is one; else any.
+/// Picks a random provider whose address has this host, regardless of weight. If there is none, falls back to [`random`].
 pub fn local<'a>(providers: &'a [Provider], host: &str) -> Option<&'a Provider> {
     let is_here = |provider: &&Provider| {
         let address = provider.address();
@@ -36,7 +36,8 @@ pub fn local<'a>(providers: &'a [Provider], host: &str) -> Option<&'a Provider> 
     one.or_else(|| random(providers))
 }
 
-/// The same for the same key, from every client; when a provider comes or goes, only the keys that it gets or had move.
+/// Picks a provider by weighted rendezvous hashing. Every client picks the same provider for the same key. When a provider is added or
+/// removed, only the keys that it gains or loses move.
 pub fn by_key<'a>(providers: &'a [Provider], key: &str) -> Option<&'a Provider> {
     // The provider that draws the highest number for this key, of draws that favour by weight.
     let (key, least) = (hash(key, 0), least(providers));
@@ -50,26 +51,26 @@ pub fn by_key<'a>(providers: &'a [Provider], key: &str) -> Option<&'a Provider> 
     highest.map(|(_, provider)| provider)
 }
 
-/// One after the other.
+/// Picks providers in turn. It can be shared between threads.
 #[derive(Debug, Default)]
 pub struct RoundRobin {
     turn: AtomicU64,
 }
 
 impl RoundRobin {
-    /// Begins with whoever comes first.
+    /// Creates a balancer that starts with the first provider.
     pub const fn new() -> Self {
         let turn = AtomicU64::new(0);
         Self { turn }
     }
 
-    /// The next, whatever its weight.
+    /// Picks the next provider, ignoring weights.
     pub fn next<'a>(&self, providers: &'a [Provider]) -> Option<&'a Provider> {
         let count = providers.len().max(1) as u64;
         providers.get((self.turn() % count) as usize)
     }
 
-    /// The next by weight: each has its share of any row of calls, and those of one provider are apart.
+    /// Picks the next provider in proportion to its weight. The picks of each provider are spread evenly over time.
     pub fn next_by_weight<'a>(&self, providers: &'a [Provider]) -> Option<&'a Provider> {
         let total = total(providers).max(1);
         // Steps of the golden ratio spread over the whole; without a common divisor with it they meet each place once.

@@ -1,4 +1,4 @@
-//! The client of programs that wait.
+//! The blocking client.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,20 +12,22 @@ use crate::kept::{Following, Kept, Users, Watching, texts};
 use crate::wait::wait;
 use crate::{Change, Error, List, Scope, Service, Settings};
 
-/// A client of the registry, for programs that wait.
+/// A blocking registry client.
 ///
-/// It has one connection and one thread, whatever it registers. A copy is another handle of the same client; all of it ends when the last handle,
-/// [`Publisher`], [`Subscriber`] and [`Configurator`] is dropped.
+/// A client uses one connection and one background thread for all its registrations. Clones share both. The client shuts down when the last
+/// clone, [`Publisher`], [`Subscriber`] and [`Configurator`] is dropped.
 #[derive(Clone)]
 pub struct Client {
     users: Arc<Users>,
 }
 
 impl Client {
-    /// A client of the registry at these addresses; [`Settings`] can say more.
+    /// Creates a client. Pass an address such as `"127.0.0.1:9603"`, or [`Settings`] for more options.
     ///
-    /// It connects when there is something to register, and goes on trying for as long as it takes. So this fails only where the settings cannot be
-    /// used.
+    /// This does not wait for a server. The client connects when it has something to register, and retries until it succeeds.
+    ///
+    /// # Errors
+    /// [`Error::Settings`] if the settings are invalid or the background thread cannot be started.
     pub fn connect(settings: impl Into<Settings>) -> Result<Self, Error> {
         let registry = Driver::start(settings.into())?;
         let users = Users {
@@ -37,9 +39,14 @@ impl Client {
         })
     }
 
-    /// Publishes these texts, mostly addresses, as a provider of a service. They are listed until the [`Publisher`] is dropped.
+    /// Registers a provider of a service. The strings are usually addresses. They stay registered until the [`Publisher`] is dropped.
     ///
-    /// Waits until the registry has them, for [`Settings::patience`] at most. If it has not by then, they are taken back.
+    /// Waits for the registry's acknowledgement, for at most [`Settings::patience`].
+    ///
+    /// # Errors
+    /// - [`Error::Unfit`] if the service name is empty, or a name or the strings exceed a limit.
+    /// - [`Error::Refused`] if the registry refuses the registration permanently.
+    /// - [`Error::NotTaken`] if the timeout expires. The registration is then withdrawn.
     pub fn publish<T: AsRef<str>>(
         &self,
         service: impl Into<Service>,
@@ -50,7 +57,8 @@ impl Client {
         Ok(publisher)
     }
 
-    /// The same without waiting: tried for as long as it takes. For programs that start whether or not there is a registry.
+    /// Like [`publish`](Self::publish), but returns at once and retries in the background until it succeeds. Use it in programs that must
+    /// start while the registry is down.
     pub fn announce<T: AsRef<str>>(
         &self,
         service: impl Into<Service>,
@@ -60,12 +68,12 @@ impl Client {
         Ok(Publisher { kept })
     }
 
-    /// Follows who provides a service in this data center.
+    /// Subscribes to the providers of a service in this data center.
     pub fn subscribe(&self, service: impl Into<Service>) -> Result<Subscriber, Error> {
         self.subscribe_in(Scope::DataCenter, service)
     }
 
-    /// The same, looking as far as this.
+    /// Subscribes to the providers of a service in a [`Scope`]: this zone, this data center, or all data centers.
     pub fn subscribe_in(
         &self,
         scope: Scope,
@@ -75,7 +83,7 @@ impl Client {
         Ok(Subscriber { following })
     }
 
-    /// Follows a value that operators set under this name (`persistentData` of SOFARegistry).
+    /// Watches a configuration value that operators store under this name (`persistentData` in SOFARegistry).
     pub fn configure(&self, name: impl Into<Service>) -> Result<Configurator, Error> {
         let watching = Watching::new(&self.users, &name.into())?;
         Ok(Configurator { watching })
@@ -89,15 +97,15 @@ impl fmt::Debug for Client {
     }
 }
 
-/// A provider of a service, listed for as long as this lives.
-#[must_use = "what it has published is taken back when it is dropped"]
+/// A registered provider of a service. Dropping it unregisters the provider.
+#[must_use = "dropping a Publisher unregisters it"]
 pub struct Publisher {
     kept: Kept,
 }
 
 impl Publisher {
-    /// Publishes other texts in the place of those before, in one change. Waits as [`Client::publish`] does; if the registry has not taken them by
-    /// then, they are tried on.
+    /// Replaces the published strings in one update, and waits as [`Client::publish`] does. If the timeout expires, this returns
+    /// [`Error::NotTaken`] and the client keeps retrying in the background.
     pub fn republish<T: AsRef<str>>(
         &self,
         strings: impl IntoIterator<Item = T>,
@@ -106,7 +114,7 @@ impl Publisher {
         self.wait_until_taken()
     }
 
-    /// The same without waiting. Of several in a row the registry may be told the last only.
+    /// Like [`republish`](Self::republish), but returns at once. Of several updates in quick succession, only the last may be sent.
     pub fn announce<T: AsRef<str>>(
         &self,
         strings: impl IntoIterator<Item = T>,
@@ -115,7 +123,8 @@ impl Publisher {
         Ok(())
     }
 
-    /// Takes it back, and waits until the registry knows: from then on nobody new is sent here. Dropping it does the same without waiting.
+    /// Unregisters the provider and waits for the registry's acknowledgement, for at most [`Settings::patience`]. Dropping the publisher
+    /// also unregisters it, without waiting.
     pub fn unregister(self) -> Result<(), Error> {
         self.kept.take_back();
         let patience = self.kept.patience();
@@ -123,7 +132,7 @@ impl Publisher {
             .ok_or_else(|| self.kept.not_taken())
     }
 
-    /// Why the registry has not taken it, if it has not.
+    /// Returns the reason why the registry has not accepted this publisher, if one is known: a refusal or a connection error.
     pub fn trouble(&self) -> Option<String> {
         self.kept.trouble()
     }
@@ -143,10 +152,11 @@ impl fmt::Debug for Publisher {
     }
 }
 
-/// Who provides a service, for as long as this lives.
+/// A subscription to the providers of a service. Dropping it unsubscribes.
 ///
-/// It is an iterator of [`Change`]s that waits for the next one. Whoever looks seldom misses nothing but what was there in between: a change tells what
-/// is different from the one before that was taken. It ends only if the registry refuses the subscription for good.
+/// It is a blocking iterator of [`Change`]s. Changes do not queue up: each one holds the latest list and its difference from the list that
+/// you last received, so a slow reader only skips intermediate states. The iterator ends only if the registry refuses the subscription
+/// permanently.
 ///
 /// ```no_run
 /// # fn main() -> Result<(), rollcall_client::Error> {
@@ -163,17 +173,18 @@ pub struct Subscriber {
 }
 
 impl Subscriber {
-    /// The list as it was told last; nothing before the first word of a server. It stays while no server answers.
+    /// Returns the latest provider list without waiting, or `None` before the first push. The list stays available while no server is
+    /// reachable.
     pub fn peek(&self) -> Option<List> {
         self.following.peek()
     }
 
-    /// The next change, if there is one within this time.
+    /// Waits at most `time` for the next change. Returns `None` on timeout, or if the subscription was refused permanently.
     pub fn next_within(&mut self, time: Duration) -> Option<Change> {
         wait(Some(time), |context| self.following.poll_change(context)).flatten()
     }
 
-    /// Calls this with each change, on a thread of its own, until what is given back is dropped.
+    /// Calls `call` for each change, on a dedicated thread, until the returned [`Calls`] is dropped.
     pub fn on_change(mut self, mut call: impl FnMut(Change) + Send + 'static) -> Calls {
         let is_over = Arc::new(AtomicBool::new(false));
         let ends = Arc::clone(&is_over);
@@ -194,7 +205,7 @@ impl Subscriber {
         }
     }
 
-    /// Why the registry does not tell, if it does not.
+    /// Returns the reason why the registry has not accepted this subscription, if one is known: a refusal or a connection error.
     pub fn trouble(&self) -> Option<String> {
         self.following.kept.trouble()
     }
@@ -215,8 +226,8 @@ impl fmt::Debug for Subscriber {
     }
 }
 
-/// Calls with the changes of a service, for as long as this lives.
-#[must_use = "the calls end when it is dropped"]
+/// The handle returned by [`Subscriber::on_change`]. Dropping it stops the callbacks and unsubscribes.
+#[must_use = "dropping Calls stops the callbacks"]
 #[derive(Debug)]
 pub struct Calls {
     is_over: Arc<AtomicBool>,
@@ -230,15 +241,16 @@ impl Drop for Calls {
     }
 }
 
-/// A value that operators set, for as long as this lives.
+/// A subscription to a configuration value that operators set. Dropping it unsubscribes.
 ///
-/// It is an iterator that waits for the next value, which is nothing where there is none, or no more.
+/// It is a blocking iterator. Each item is the next value, or `None` if the value is not set or was removed. The iterator ends only if the
+/// registry refuses the subscription permanently.
 pub struct Configurator {
     watching: Watching,
 }
 
 impl Configurator {
-    /// The value as it was told last.
+    /// Returns the latest value without waiting, or `None` if it is not set or has not been received yet.
     pub fn peek(&self) -> Option<String> {
         self.watching.peek()
     }

@@ -53,7 +53,7 @@ impl Conversation {
 
     fn on_received(&mut self, received: &[u8]) -> Result<(), String> {
         if received.is_empty() {
-            return Err("it closed the connection".to_owned());
+            return Err("the server closed the connection".to_owned());
         }
         if self.heard.is_empty() && self.speech.is_plain() {
             // Most frames come whole, and are taken from where they are.

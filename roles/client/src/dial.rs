@@ -31,7 +31,7 @@ pub(crate) fn dial(registry: &Registry) -> Result<Dialled, String> {
     let unknown = look(registry).err();
     let server = registry.state().servers.next(random()).map(str::to_owned);
     let Some(server) = server else {
-        return Err(unknown.unwrap_or_else(|| "no server takes clients".to_owned()));
+        return Err(unknown.unwrap_or_else(|| "the registry lists no available server".to_owned()));
     };
     let connected = connect(&server).and_then(|stream| {
         stream.set_nonblocking(true)?;
@@ -99,7 +99,7 @@ fn ask(settings: &Settings, node: &str) -> io::Result<String> {
     match status.split(' ').nth(1) {
         Some("200") => Ok(body.to_owned()),
         _ => Err(io::Error::other(format!(
-            "it answers {status:?} to who takes clients"
+            "unexpected response to the server list request: {status:?}"
         ))),
     }
 }

@@ -52,7 +52,8 @@ impl Driver {
             thread.spawn(move || driver.run())?;
             Ok(registry)
         };
-        started().map_err(|error| Error::Settings(format!("no thread for a client: {error}")))
+        started()
+            .map_err(|error| Error::Settings(format!("cannot start the client thread: {error}")))
     }
 
     fn run(mut self) {

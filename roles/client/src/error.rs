@@ -1,33 +1,36 @@
-//! What can go wrong, and what to do about it.
+//! The errors of the client.
 
 use std::fmt;
 use std::time::Duration;
 
-/// Why something is not done.
+/// An error returned by the client.
 ///
-/// While no server answers nothing fails by itself: what is registered stays so, and is said to the next server.
+/// Losing the connection is not an error. Existing registrations are kept and sent to the next server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Error {
-    /// The settings cannot be used; the text says which one, and what it should be.
+    /// The settings are invalid, or the client cannot be started. The message names the cause.
     Settings(String),
-    /// No server takes such names or texts; the text says what is wrong with them.
+    /// The service name is empty, or a name or the published strings exceed a limit. The message says which.
     Unfit(String),
-    /// The registry refuses this registration, and will as long as it is the same.
+    /// The registry refused this registration permanently. Retrying it unchanged will not help.
     Refused {
         /// The name of the service.
         service: String,
-        /// In the words of the server.
+        /// The reason given by the server.
         why: String,
     },
-    /// No server has taken this in time. What was to be published is taken back: publish it again, or
-    /// [`announce`](crate::Client::announce) it, which is tried for as long as it takes. What was changed or taken back is tried on.
+    /// No server acknowledged the request before the timeout.
+    ///
+    /// After [`publish`](crate::Client::publish), the registration is withdrawn: publish it again, or use
+    /// [`announce`](crate::Client::announce), which retries until it succeeds. After an update or an unregistration, the client keeps
+    /// retrying in the background.
     NotTaken {
         /// The name of the service.
         service: String,
-        /// How long it was tried: [`Settings::patience`](crate::Settings::patience).
+        /// The timeout that expired: [`Settings::patience`](crate::Settings::patience).
         within: Duration,
-        /// What a server said, or why none was reached.
+        /// The server's last response, or the reason why no server was reached.
         why: String,
     },
 }
@@ -36,12 +39,15 @@ impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Settings(what) | Self::Unfit(what) => f.write_str(what),
-            Self::Refused { service, why } => write!(f, "{service} is refused: {why}"),
+            Self::Refused { service, why } => write!(f, "the registry refused {service}: {why}"),
             Self::NotTaken {
                 service,
                 within,
                 why,
-            } => write!(f, "no server has taken {service} within {within:?}: {why}"),
+            } => write!(
+                f,
+                "no server acknowledged {service} within {within:?}: {why}"
+            ),
         }
     }
 }

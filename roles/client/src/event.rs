@@ -1,51 +1,51 @@
-//! What happens between a client and its servers, for logs, traces and metrics.
+//! Connection and registration events, for logs, traces and metrics.
 
 use std::time::Duration;
 
-/// Something that happened. [`Settings::on_event`](crate::Settings::on_event) has a function called with each.
+/// A connection or registration event. Set a callback with [`Settings::on_event`](crate::Settings::on_event) to receive them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event {
-    /// There is a connection to a server, which is being told all registrations.
+    /// The client connected to a server and is sending it all registrations.
     Connected {
-        /// Its address.
+        /// The address of the server.
         server: String,
     },
-    /// The connection to a server has ended; another one is looked for.
+    /// The connection ended. The client reconnects if it still has registrations.
     Disconnected {
-        /// Its address.
+        /// The address of the server.
         server: String,
-        /// Why.
+        /// The reason.
         why: String,
     },
-    /// No server could be reached; that is tried again, ever less often, up to every five seconds.
+    /// No server could be reached. The client retries with a backoff of up to five seconds.
     Unreached {
-        /// Who was tried, and why that failed.
+        /// The addresses that were tried, and their errors.
         why: String,
     },
-    /// A server has taken a registration: it is new, has changed, or the server is another one.
+    /// A server acknowledged a registration: a new one, an update, or one that was resent after a reconnect.
     Taken {
         /// The name of the service.
         service: String,
-        /// How long ago the registration was made or changed, or the server was reached.
+        /// The time since the registration was made or changed, or since the client connected, whichever is shorter.
         after: Duration,
     },
-    /// A server has not taken a registration.
+    /// A server refused a registration.
     Refused {
         /// The name of the service.
         service: String,
-        /// In the words of the server.
+        /// The reason given by the server.
         why: String,
-        /// Whether that is final; else it is said again after a while.
+        /// Whether the refusal is permanent. If not, the client retries after a delay.
         is_for_good: bool,
     },
-    /// A server has told who provides a service.
+    /// A server pushed a provider list or a configuration value.
     Told {
         /// The name of the service.
         service: String,
-        /// How many providers there are.
+        /// The number of providers; 0 for a configuration value.
         providers: usize,
-        /// Whether that is different from before.
+        /// Whether the push changed the list or brought a newer value.
         is_news: bool,
     },
 }

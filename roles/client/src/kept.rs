@@ -98,7 +98,7 @@ impl Kept {
         Error::NotTaken {
             service: self.service().to_owned(),
             within: self.patience(),
-            why: self.trouble().unwrap_or_else(|| "no answer".to_owned()),
+            why: self.trouble().unwrap_or_else(|| "no response".to_owned()),
         }
     }
 
@@ -223,9 +223,9 @@ pub(crate) fn texts<T: AsRef<str>>(texts: impl IntoIterator<Item = T>) -> Result
     let (count, size) = (boxes.count(), boxes.bytes().len());
     let fault = if count > limits::BOXES_PER_PUBLISHER_MAX {
         let limit = limits::BOXES_PER_PUBLISHER_MAX;
-        format!("{count} texts of one publisher: limit is {limit}")
+        format!("{count} strings in one publisher: limit is {limit}")
     } else if size > TEXT_BYTES_MAX {
-        format!("{size} bytes of texts of one publisher: limit is {TEXT_BYTES_MAX}")
+        format!("{size} bytes of data in one publisher: limit is {TEXT_BYTES_MAX}")
     } else {
         return Ok(boxes);
     };

@@ -1,7 +1,7 @@
-//! Publish services at a Rollcall cluster, and follow who provides them.
+//! Register services with Rollcall and discover their providers.
 //!
-//! Providers publish where they are, consumers are pushed every change. The registry may as well be a SOFARegistry: the client speaks the protocol of
-//! its clients, and finds their services.
+//! Providers publish their addresses, and the registry pushes every change to the subscribers. The client uses the SOFARegistry client
+//! protocol (Bolt), so it also works with a SOFARegistry cluster and shares services with SOFARegistry clients.
 //!
 //! ```no_run
 //! use rollcall_client::Client;
@@ -9,36 +9,37 @@
 //! # fn main() -> Result<(), rollcall_client::Error> {
 //! let registry = Client::connect("127.0.0.1:9603")?;
 //!
-//! // Listed until it is dropped.
+//! // The provider stays registered until `echo` is dropped.
 //! let echo = registry.publish("com.example.Echo", ["10.0.0.7:12200"])?;
 //!
-//! // Waits for each change.
+//! // The iterator blocks until the next change.
 //! for change in registry.subscribe("com.example.Echo")? {
-//!     println!("{} came, {} went, {} are there", change.came.len(), change.went.len(), change.list.len());
+//!     println!("{} added, {} removed, {} in total", change.came.len(), change.went.len(), change.list.len());
 //! }
 //! # drop(echo);
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! A node to try that with is started by `cargo run --release` in the repository.
+//! To try it, start a node with `cargo run --release` in the Rollcall repository.
 //!
-//! # What it takes care of
+//! # Behavior
 //!
-//! - **Servers come and go.** A client asks any node which servers there are, connects to one of them, and to another when that is gone. The next one
-//!   is told all registrations anew. Tries are ever further apart, up to 5 s, and never all clients' at once.
-//! - **A list never goes back.** While no server answers it stays as it was told last ([`Subscriber::peek`]), and an older one is not taken.
-//! - **Nothing piles up.** Texts that are published in a burst are said once, the last of them; a [`Change`] tells what is different from the one
-//!   that was read before, however long ago.
-//! - **A program that ends says so.** The last handle that is dropped waits until the registry knows, for a second at most, so nobody is sent to a
-//!   provider that is gone.
+//! - **Failover.** The client fetches the server list from any node and connects to one server. If the connection is lost, it connects to
+//!   another server and registers everything again. Retries use exponential backoff with jitter, up to 5 seconds.
+//! - **Lists never go back in time.** While no server is reachable, the last list stays available ([`Subscriber::peek`]). A list with an
+//!   older version is ignored.
+//! - **Updates are coalesced.** Of a burst of updates to one publisher, only the last may be sent. A [`Change`] holds the difference from
+//!   the list that you last read, however long ago that was.
+//! - **Clean shutdown.** Dropping the last handle of the blocking client waits up to one second for the registry to acknowledge the
+//!   removals, so that consumers stop calling a provider that is exiting.
 //!
-//! [`balance`] picks a provider to call, [`Settings`] says who the client is and has its [`Event`]s told.
+//! [`balance`] picks a provider from a list. [`Settings`] sets the application name, zone, access key, timeout and [`Event`] callback.
 //!
 //! # Features
 //!
-//! - `tokio`: the same with `async` methods, in the module of that name.
-//! - `tls`: servers that speak TLS, and certificates for them. Its cryptography needs a C compiler to be built.
+//! - `tokio`: the async client, in the `tokio` module.
+//! - `tls`: TLS connections and client certificates. Building it requires a C compiler.
 #![forbid(unsafe_code)]
 
 pub mod balance;

@@ -55,7 +55,7 @@ impl Registry {
             topics: BTreeMap::new(),
             servers: settings.known_servers(),
             looked_at: None,
-            server: Err("no server was tried yet".to_owned()),
+            server: Err("not connected yet".to_owned()),
             numbers: 0,
             is_over: false,
             leaving: None,
@@ -127,7 +127,7 @@ impl Registry {
         lives.map_err(|silent| silent.to_string())?;
         match state.client.next_timeout() {
             Some(next) if !state.has_ended() => Ok(next.since(now.monotonic)),
-            _ => Err("nobody needs it any more".to_owned()),
+            _ => Err("the client was closed".to_owned()),
         }
     }
 

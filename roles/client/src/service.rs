@@ -1,11 +1,12 @@
-//! Which service is meant.
+//! Service names.
 
 use rollcall_core::limits::NAME_BYTES_MAX;
 use rollcall_core::names::DataInfoId;
 
 use crate::Error;
 
-/// The name of a service. A text is one, in the usual group.
+/// Identifies a service by its name (`dataId`), group and instance id. A string converts to a service with the default group and instance
+/// id.
 ///
 /// ```
 /// use rollcall_client::Service;
@@ -44,14 +45,14 @@ impl From<&Self> for Service {
 }
 
 impl Service {
-    /// The one of that name in this group; `DEFAULT_GROUP` if nothing is said.
+    /// Sets the group. The default is `DEFAULT_GROUP`.
     #[must_use]
     pub fn group(mut self, group: impl Into<String>) -> Self {
         self.group = group.into();
         self
     }
 
-    /// The one of this tenant; `DEFAULT_INSTANCE_ID` if nothing is said.
+    /// Sets the instance id, which identifies the tenant. The default is `DEFAULT_INSTANCE_ID`.
     #[must_use]
     pub fn instance_id(mut self, instance_id: impl Into<String>) -> Self {
         self.instance_id = instance_id.into();
@@ -61,7 +62,7 @@ impl Service {
     /// As servers know it, if they take such names.
     pub(crate) fn id(&self) -> Result<DataInfoId, Error> {
         if self.data_id.trim().is_empty() {
-            return Err(Error::Unfit("a service needs a name".to_owned()));
+            return Err(Error::Unfit("the service name is empty".to_owned()));
         }
         for (part, what) in [
             (&self.data_id, "name"),

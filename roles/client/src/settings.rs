@@ -1,4 +1,4 @@
-//! Where the registry is, and how a client appears there.
+//! The registry's addresses and the client's options.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,9 +16,9 @@ use crate::tls::Tls;
 /// How long a client waits for a server to take a registration, unless it is told otherwise.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Where the registry is, and how a client appears there.
+/// The registry's addresses and the client's options.
 ///
-/// A text is enough to begin with: `"10.0.0.1:9603"`, or several of them with commas between.
+/// A string with one address, such as `"10.0.0.1:9603"`, or several separated by commas, converts to [`Settings::discover`].
 ///
 /// ```
 /// use std::time::Duration;
@@ -48,13 +48,13 @@ pub struct Settings {
 type OnEvent = Arc<dyn Fn(&Event) + Send + Sync>;
 
 impl Settings {
-    /// Asks these addresses which servers take clients: the HTTP port of any node, 9603 unless it was set. They are asked before each connection
-    /// and every half minute, so servers may come and go.
+    /// Fetches the server list from these nodes. Give the HTTP port of each, 9603 by default. The client refreshes the list before each
+    /// connection and every 30 seconds, so servers can be added and removed.
     pub fn discover<T: AsRef<str>>(nodes: impl IntoIterator<Item = T>) -> Self {
         Self::with(addresses(nodes), Vec::new())
     }
 
-    /// Connects to one of these servers: the Bolt port of session nodes, 9600 unless it was set.
+    /// Connects directly to one of these servers, without discovery. Give the Bolt port of session nodes, 9600 by default.
     pub fn servers<T: AsRef<str>>(servers: impl IntoIterator<Item = T>) -> Self {
         Self::with(Vec::new(), addresses(servers))
     }
@@ -73,42 +73,44 @@ impl Settings {
         }
     }
 
-    /// What operators take this client for.
+    /// Sets the application name that operators see for this client.
     #[must_use]
     pub fn app(mut self, app: impl Into<String>) -> Self {
         self.app = app.into();
         self
     }
 
-    /// The zone that it is in: what it publishes is listed there, and [`Scope::Zone`](crate::Scope::Zone) looks no further.
+    /// Sets the client's zone. Its publishers are listed in this zone, and subscriptions with [`Scope::Zone`](crate::Scope::Zone) see only
+    /// this zone. The default is `DEFAULT_ZONE`.
     #[must_use]
     pub fn zone(mut self, zone: impl Into<String>) -> Self {
         self.zone = zone.into();
         self
     }
 
-    /// Its access key, where the registry wants one. The secret signs, and is never sent.
+    /// Sets the access key, for a registry that requires one. The secret is used to sign requests and is never sent.
     #[must_use]
     pub fn key(mut self, name: &str, secret: &str) -> Self {
         self.key = Some(Signer::new(name, secret));
         self
     }
 
-    /// How long [`publish`](crate::Client::publish) waits until a server has taken it; 5 s unless it is said.
+    /// Sets how long [`publish`](crate::Client::publish), [`republish`](crate::Publisher::republish) and
+    /// [`unregister`](crate::Publisher::unregister) wait for an acknowledgement. The default is 5 seconds.
     #[must_use]
     pub fn patience(mut self, patience: Duration) -> Self {
         self.patience = patience;
         self
     }
 
-    /// Calls this with all that happens between the client and its servers. It should be quick: it is called where they are heard.
+    /// Sets a callback for every [`Event`]. It runs on the client's background thread or task, so it must return quickly.
     #[must_use]
     pub fn on_event(mut self, call: impl Fn(&Event) + Send + Sync + 'static) -> Self {
         self.on_event = Some(Arc::new(call));
         self
     }
 
-    /// Speaks TLS with all servers, and knows them by this.
+    /// Uses TLS for all connections, including discovery.
     #[cfg(feature = "tls")]
     #[must_use]
     pub fn tls(mut self, tls: Tls) -> Self {
@@ -120,7 +122,7 @@ impl Settings {
     pub(crate) fn check(&self) -> Result<(), Error> {
         let all = || self.tellers.iter().chain(&self.servers);
         if all().next().is_none() {
-            let text = "no address of the registry: say one, like 127.0.0.1:9603";
+            let text = "no registry address: give at least one, like 127.0.0.1:9603";
             return Err(Error::Settings(text.to_owned()));
         }
         for address in all() {
@@ -128,7 +130,7 @@ impl Settings {
                 .rsplit_once(':')
                 .map(|(_, port)| port.parse::<u16>());
             if !matches!(port, Some(Ok(_))) || address.contains('/') {
-                let text = format!("address {address:?} of the registry: must be host:port");
+                let text = format!("invalid registry address {address:?}: must be host:port");
                 return Err(Error::Settings(text));
             }
         }

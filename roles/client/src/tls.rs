@@ -1,4 +1,4 @@
-//! TLS: by what servers are known, and what they are shown.
+//! TLS settings and sessions.
 
 use std::fmt;
 use std::io::{self, Read, Write};
@@ -13,7 +13,7 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use crate::Error;
 
-/// By what servers are known, and what they are shown.
+/// TLS settings: the certificate authorities to trust, and an optional client certificate.
 ///
 /// The files are read for each connection, so they can be replaced while the client runs.
 ///
@@ -30,7 +30,8 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Believes servers whose certificates are signed by an authority in this file of PEM text, and name the host that was connected to.
+    /// Trusts the certificate authorities in this PEM file. A server's certificate must be signed by one of them and be valid for the host
+    /// that the client connects to.
     pub fn trusting(authority: impl Into<PathBuf>) -> Self {
         Self {
             authority: authority.into(),
@@ -38,7 +39,7 @@ impl Tls {
         }
     }
 
-    /// Shows them this certificate, and proves by its key that it is its own.
+    /// Presents this client certificate, for mutual TLS. The certificate and its private key are PEM files.
     #[must_use]
     pub fn showing(mut self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
         self.shown = Some((certificate.into(), key.into()));
@@ -95,7 +96,7 @@ fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
     let found = found.collect::<Result<Vec<_>, _>>();
     let found = found.map_err(|error| unusable(file, error))?;
     match found.is_empty() {
-        true => Err(unusable(file, "holds no certificate")),
+        true => Err(unusable(file, "contains no certificate")),
         false => Ok(found),
     }
 }

@@ -1,4 +1,4 @@
-//! The same client for programs on tokio: its methods are `async`, and a task is behind it instead of a thread.
+//! The async client for tokio. It mirrors the blocking [`Client`](crate::Client), and runs in a task instead of a thread.
 //!
 //! ```no_run
 //! use rollcall_client::tokio::Client;
@@ -31,20 +31,22 @@ use futures_core::Stream;
 use crate::kept::{Following, Kept, Users, Watching, texts};
 use crate::{Change, Error, List, Scope, Service, Settings};
 
-/// A client of the registry, for programs on tokio.
+/// An async registry client for tokio.
 ///
-/// It has one connection and one task, whatever it registers. A copy is another handle of the same client; all of it ends when the last handle,
-/// [`Publisher`], [`Subscriber`] and [`Configurator`] is dropped, or the runtime.
+/// A client uses one connection and one background task for all its registrations. Clones share both. The client shuts down when the last
+/// clone, [`Publisher`], [`Subscriber`] and [`Configurator`] is dropped, or when the runtime shuts down.
 #[derive(Clone)]
 pub struct Client {
     users: Arc<Users>,
 }
 
 impl Client {
-    /// A client of the registry at these addresses; [`Settings`] can say more. Must be called within a runtime, for its task.
+    /// Creates a client. Pass an address such as `"127.0.0.1:9603"`, or [`Settings`] for more options.
     ///
-    /// It connects when there is something to register, and goes on trying for as long as it takes. So this fails only where the settings cannot be
-    /// used.
+    /// This does not wait for a server. The client connects when it has something to register, and retries until it succeeds.
+    ///
+    /// # Errors
+    /// [`Error::Settings`] if the settings are invalid or no tokio runtime is running.
     pub fn connect(settings: impl Into<Settings>) -> Result<Self, Error> {
         let users = Users {
             registry: driver::start(settings.into())?,
@@ -55,9 +57,14 @@ impl Client {
         })
     }
 
-    /// Publishes these texts, mostly addresses, as a provider of a service. They are listed until the [`Publisher`] is dropped.
+    /// Registers a provider of a service. The strings are usually addresses. They stay registered until the [`Publisher`] is dropped.
     ///
-    /// Waits until the registry has them, for [`Settings::patience`] at most. If it has not by then, they are taken back.
+    /// Waits for the registry's acknowledgement, for at most [`Settings::patience`].
+    ///
+    /// # Errors
+    /// - [`Error::Unfit`] if the service name is empty, or a name or the strings exceed a limit.
+    /// - [`Error::Refused`] if the registry refuses the registration permanently.
+    /// - [`Error::NotTaken`] if the timeout expires. The registration is then withdrawn.
     pub async fn publish<T: AsRef<str>>(
         &self,
         service: impl Into<Service>,
@@ -68,7 +75,8 @@ impl Client {
         Ok(publisher)
     }
 
-    /// The same without waiting: tried for as long as it takes. For programs that start whether or not there is a registry.
+    /// Like [`publish`](Self::publish), but returns at once and retries in the background until it succeeds. Use it in programs that must
+    /// start while the registry is down.
     pub fn announce<T: AsRef<str>>(
         &self,
         service: impl Into<Service>,
@@ -78,12 +86,12 @@ impl Client {
         Ok(Publisher { kept })
     }
 
-    /// Follows who provides a service in this data center.
+    /// Subscribes to the providers of a service in this data center.
     pub fn subscribe(&self, service: impl Into<Service>) -> Result<Subscriber, Error> {
         self.subscribe_in(Scope::DataCenter, service)
     }
 
-    /// The same, looking as far as this.
+    /// Subscribes to the providers of a service in a [`Scope`]: this zone, this data center, or all data centers.
     pub fn subscribe_in(
         &self,
         scope: Scope,
@@ -93,7 +101,7 @@ impl Client {
         Ok(Subscriber { following })
     }
 
-    /// Follows a value that operators set under this name (`persistentData` of SOFARegistry).
+    /// Watches a configuration value that operators store under this name (`persistentData` in SOFARegistry).
     pub fn configure(&self, name: impl Into<Service>) -> Result<Configurator, Error> {
         let watching = Watching::new(&self.users, &name.into())?;
         Ok(Configurator { watching })
@@ -107,15 +115,15 @@ impl fmt::Debug for Client {
     }
 }
 
-/// A provider of a service, listed for as long as this lives.
-#[must_use = "what it has published is taken back when it is dropped"]
+/// A registered provider of a service. Dropping it unregisters the provider.
+#[must_use = "dropping a Publisher unregisters it"]
 pub struct Publisher {
     kept: Kept,
 }
 
 impl Publisher {
-    /// Publishes other texts in the place of those before, in one change. Waits as [`Client::publish`] does; if the registry has not taken them by
-    /// then, they are tried on.
+    /// Replaces the published strings in one update, and waits as [`Client::publish`] does. If the timeout expires, this returns
+    /// [`Error::NotTaken`] and the client keeps retrying in the background.
     pub async fn republish<T: AsRef<str>>(
         &self,
         strings: impl IntoIterator<Item = T>,
@@ -124,7 +132,7 @@ impl Publisher {
         self.taken().await
     }
 
-    /// The same without waiting. Of several in a row the registry may be told the last only.
+    /// Like [`republish`](Self::republish), but returns at once. Of several updates in quick succession, only the last may be sent.
     pub fn announce<T: AsRef<str>>(
         &self,
         strings: impl IntoIterator<Item = T>,
@@ -133,8 +141,8 @@ impl Publisher {
         Ok(())
     }
 
-    /// Takes it back, and waits until the registry knows: from then on nobody new is sent here. Dropping it does the same without waiting, which a
-    /// runtime that ends may cut short.
+    /// Unregisters the provider and waits for the registry's acknowledgement, for at most [`Settings::patience`]. Dropping the publisher
+    /// also unregisters it, without waiting; if the runtime shuts down right away, that request may not be sent.
     pub async fn unregister(self) -> Result<(), Error> {
         self.kept.take_back();
         let gone = poll_fn(|context| self.kept.poll_gone(context));
@@ -142,7 +150,7 @@ impl Publisher {
         gone.map_err(|_| self.kept.not_taken())
     }
 
-    /// Why the registry has not taken it, if it has not.
+    /// Returns the reason why the registry has not accepted this publisher, if one is known: a refusal or a connection error.
     pub fn trouble(&self) -> Option<String> {
         self.kept.trouble()
     }
@@ -164,26 +172,29 @@ impl fmt::Debug for Publisher {
     }
 }
 
-/// Who provides a service, for as long as this lives: a [`Stream`] of [`Change`]s.
+/// A subscription to the providers of a service. Dropping it unsubscribes.
 ///
-/// Whoever looks seldom misses nothing but what was there in between: a change tells what is different from the one before that was taken. It ends only if
-/// the registry refuses the subscription for good.
+/// It is a [`Stream`] of [`Change`]s. Changes do not queue up: each one holds the latest list and its difference from the list that you
+/// last received, so a slow reader only skips intermediate states. The stream ends only if the registry refuses the subscription
+/// permanently.
 pub struct Subscriber {
     following: Following,
 }
 
 impl Subscriber {
-    /// The list as it was told last; nothing before the first word of a server. It stays while no server answers.
+    /// Returns the latest provider list without waiting, or `None` before the first push. The list stays available while no server is
+    /// reachable.
     pub fn peek(&self) -> Option<List> {
         self.following.peek()
     }
 
-    /// The next change. Nothing is lost if this is dropped while it waits.
+    /// Waits for the next change. Returns `None` if the subscription was refused permanently. Cancel safe: dropping the future loses no
+    /// change.
     pub async fn next(&mut self) -> Option<Change> {
         poll_fn(|context| self.following.poll_change(context)).await
     }
 
-    /// Why the registry does not tell, if it does not.
+    /// Returns the reason why the registry has not accepted this subscription, if one is known: a refusal or a connection error.
     pub fn trouble(&self) -> Option<String> {
         self.following.kept.trouble()
     }
@@ -204,18 +215,19 @@ impl fmt::Debug for Subscriber {
     }
 }
 
-/// A value that operators set, for as long as this lives.
+/// A subscription to a configuration value that operators set. Dropping it unsubscribes.
 pub struct Configurator {
     watching: Watching,
 }
 
 impl Configurator {
-    /// The value as it was told last.
+    /// Returns the latest value without waiting, or `None` if it is not set or has not been received yet.
     pub fn peek(&self) -> Option<String> {
         self.watching.peek()
     }
 
-    /// The next value, which is nothing where there is none, or no more.
+    /// Waits for the next value. Returns `Some(None)` if the value is not set or was removed, and `None` if the subscription was refused
+    /// permanently.
     pub async fn next(&mut self) -> Option<Option<String>> {
         poll_fn(|context| self.watching.poll_value(context)).await
     }

@@ -70,7 +70,7 @@ impl Condition {
 /// What a disk is called that is only slow.
 pub(super) fn behind() -> String {
     let bound = limits::JOURNAL_WRITE_MAX.as_millis();
-    format!("the disk takes more than {bound} ms for a write of the journal")
+    format!("slow disk: a journal write takes more than {bound} ms")
 }
 
 #[cfg(test)]

@@ -115,7 +115,7 @@ impl Gate {
         };
         (pending > limit).then(|| Failure {
             is_full: false,
-            said: format!("{pending} bytes of the journal wait for the disk, the limit is {limit}"),
+            said: format!("disk stalled: {pending} bytes are waiting to be written to the journal, the limit is {limit}"),
         })
     }
 

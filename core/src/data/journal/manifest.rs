@@ -160,12 +160,12 @@ fn opened(magic: [u8; 8], bytes: &[u8]) -> Result<&[u8], ManifestError> {
 impl fmt::Display for ManifestError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotOurs => f.write_str("not a file of a journal"),
+            Self::NotOurs => f.write_str("not a journal file"),
             Self::Damaged => f.write_str("damaged"),
             Self::Newer { format } => write!(
                 f,
-                "format {format} of a newer build, this one reads {FORMAT}: start that build again, or move the journal \
-                 away to begin without it"
+                "journal format {format} was written by a newer version, and this version reads format {FORMAT}: run the newer version, \
+                 or move the journal away to start without it"
             ),
         }
     }
@@ -238,7 +238,7 @@ mod tests {
         let error = Current::decode(&bytes).unwrap_err();
 
         assert_eq!(error, ManifestError::Newer { format: 2 });
-        assert!(error.to_string().contains("start that build again"));
+        assert!(error.to_string().contains("run the newer version"));
     }
 
     #[test]

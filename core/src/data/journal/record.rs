@@ -339,8 +339,8 @@ impl<'a> Published<'a> {
 impl fmt::Display for RecordError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Malformed => "no record, though its checksum is right",
-            Self::Boxes => "a publisher whose strings are not whole, though its checksum is right",
+            Self::Malformed => "malformed record with a valid checksum",
+            Self::Boxes => "malformed publisher data in a record with a valid checksum",
         })
     }
 }

@@ -56,7 +56,7 @@ fn what_waits_behind_a_write_that_does_not_end_is_dropped() {
     assert!(
         failure
             .as_deref()
-            .is_some_and(|text| text.contains("wait for the disk")),
+            .is_some_and(|text| text.contains("disk stalled")),
         "{failure:?}"
     );
     assert_eq!(node.data.journal().pending_bytes(), 0);

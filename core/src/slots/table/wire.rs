@@ -96,7 +96,12 @@ impl PackedRow {
     fn unpack(&self, named: &[NodeId]) -> Result<Row, String> {
         let node = |place: u16| {
             let node = named.get(usize::from(place)).copied();
-            node.ok_or_else(|| format!("node {place} of {} in a row", named.len()))
+            node.ok_or_else(|| {
+                format!(
+                    "a slot table row refers to node index {place}, but only {} nodes are listed",
+                    named.len()
+                )
+            })
         };
         let followers = self.followers.iter().map(|&(place, since, is_learner)| {
             Ok(Follower {

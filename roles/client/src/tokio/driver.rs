@@ -31,7 +31,7 @@ struct Driver {
 pub(super) fn start(settings: Settings) -> Result<Arc<Registry>, Error> {
     settings.check()?;
     let runtime = Handle::try_current().map_err(|_| {
-        let text = "no runtime of tokio here: connect within one, or use rollcall_client::Client";
+        let text = "no tokio runtime is running: connect inside one, or use the blocking rollcall_client::Client";
         Error::Settings(text.to_owned())
     })?;
     // The task says itself how it is woken.

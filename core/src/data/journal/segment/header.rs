@@ -136,20 +136,20 @@ fn part<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
 impl fmt::Display for HeaderError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NotASegment => f.write_str("not a segment of a journal"),
-            Self::Damaged => f.write_str("the header of the segment is damaged"),
+            Self::NotASegment => f.write_str("not a journal segment"),
+            Self::Damaged => f.write_str("the segment header is damaged"),
             Self::OtherFormat { format } => write!(
                 f,
-                "format {format}, and this build reads {FORMAT}: start the build that wrote it, or move the journal away to \
-                 begin without it"
+                "the segment has format {format}, and this version reads format {FORMAT}: run the version that wrote it, or move the \
+                 journal away to start without it"
             ),
             Self::Foreign { cluster, expected } => write!(
                 f,
-                "a segment of cluster {cluster:016x}, not of {expected:016x}: give this node its own data directory"
+                "the segment belongs to cluster {cluster:016x}, not {expected:016x}: give this node its own data directory"
             ),
             Self::Misplaced { shard, segment } => write!(
                 f,
-                "written as segment {segment} of core {shard}, in another place: put it back or move it away"
+                "the file was written as segment {segment} of core {shard} and has been renamed or copied: put it back or move it away"
             ),
         }
     }
@@ -209,7 +209,7 @@ mod tests {
         let error = Header::decode(&bytes).unwrap_err();
         assert_eq!(error, HeaderError::OtherFormat { format: 4 });
         assert!(
-            error.to_string().contains("start the build that wrote it"),
+            error.to_string().contains("run the version that wrote it"),
             "{error}"
         );
     }

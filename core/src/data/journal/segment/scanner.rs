@@ -335,13 +335,13 @@ fn fragment(
 impl fmt::Display for Why {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Header => f.write_str("the header of the segment is damaged"),
-            Self::Head => f.write_str("the head of a block is damaged"),
-            Self::Fragment => f.write_str("a checksum is wrong"),
-            Self::Padding => f.write_str("the end of a block is not zero"),
-            Self::Pieces => f.write_str("a batch of records lacks pieces"),
+            Self::Header => f.write_str("the segment header is damaged"),
+            Self::Head => f.write_str("a block header is damaged"),
+            Self::Fragment => f.write_str("checksum mismatch"),
+            Self::Padding => f.write_str("the padding of a block is not zero"),
+            Self::Pieces => f.write_str("a batch of records is incomplete"),
             Self::Record(error) => error.fmt(f),
-            Self::End => f.write_str("the file ends"),
+            Self::End => f.write_str("unexpected end of file"),
         }
     }
 }
