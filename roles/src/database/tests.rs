@@ -29,18 +29,20 @@ impl Kind {
 pub(crate) struct Full(TempDir);
 
 impl Full {
-    /// Nothing without the privilege to mount.
-    pub(crate) fn mount() -> Option<Self> {
+    /// Needs the privilege to mount.
+    pub(crate) fn mount() -> Self {
         let full = Self(tempfile::tempdir().expect("a temporary directory"));
         let path = full.0.path();
         let mut mount = Command::new("mount");
         mount
             .args(["-t", "tmpfs", "-o", "size=4m", "tmpfs"])
             .arg(path);
-        mount
-            .output()
-            .is_ok_and(|it| it.status.success())
-            .then_some(full)
+        let is_mounted = mount.output().is_ok_and(|it| it.status.success());
+        assert!(
+            is_mounted,
+            "cannot mount a tmpfs: run `.ci/run system` as root"
+        );
+        full
     }
 
     pub(crate) fn path(&self) -> &Path {

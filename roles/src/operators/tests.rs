@@ -273,7 +273,7 @@ fn what_is_not_ours_is_refused_and_left_as_it_is() {
 
         let said = refused.to_string();
         assert!(said.contains("operators.redb: damaged: "), "{said}");
-        assert!(said.contains("put a backup in its place"), "{said}");
+        assert!(said.contains("restore it from a backup"), "{said}");
         assert_eq!(fs::read(&path).expect("still there"), content);
     }
 }
@@ -326,6 +326,49 @@ fn a_changed_byte_is_refused_or_changes_nothing() {
 }
 
 #[test]
+fn a_damaged_header_or_a_wrong_file_length_is_refused_or_changes_nothing() {
+    const HEADER_BYTES: usize = 320;
+    let directory = directory();
+    let (mut operators, mut state) = Operators::open(directory.path()).expect("the first start");
+    for command in every_kind() {
+        carry_out(&mut operators, &mut state, command);
+    }
+    drop(operators);
+    let path = directory.path().join(KIND.file);
+    let intact = fs::read(&path).expect("a file");
+    let flipped = (0..HEADER_BYTES).map(|offset| {
+        let mut damaged = intact.clone();
+        damaged[offset] ^= 0xff;
+        (format!("byte {offset}"), damaged)
+    });
+    let whole = intact.len();
+    let lengths = [
+        1,
+        100,
+        HEADER_BYTES,
+        4_096,
+        8_192,
+        whole / 2,
+        whole - 1,
+        whole + 1,
+        2 * whole,
+    ];
+    let resized = lengths.into_iter().map(|length| {
+        let mut damaged = intact.clone();
+        damaged.resize(length, 0);
+        (format!("length {length}"), damaged)
+    });
+
+    for (what, damaged) in flipped.chain(resized) {
+        fs::write(&path, damaged).expect("room");
+        match Operators::open(directory.path()) {
+            Ok((_, held)) => assert_eq!(held, state, "{what}"),
+            Err(error) => assert!(error.to_string().contains(KIND.file), "{what}: {error}"),
+        }
+    }
+}
+
+#[test]
 fn a_changed_byte_behind_a_kill_loses_no_command_without_a_word() {
     let directory = directory();
     let (mut operators, mut state) = Operators::open(directory.path()).expect("the first start");
@@ -368,11 +411,9 @@ fn the_file_is_for_its_user_only_and_no_pipe_is_waited_for() {
 }
 
 #[test]
+#[ignore = "system tier: needs root to mount a file system"]
 fn a_file_from_before_needs_no_room_to_start() {
-    let Some(disk) = Full::mount() else {
-        println!("not shown: needs the privilege to mount");
-        return;
-    };
+    let disk = Full::mount();
     let (mut operators, mut state) = Operators::open(disk.path()).expect("the first start");
     let large = "x".repeat(1 << 20);
     carry_out(&mut operators, &mut state, put("a", 1, &large[1 << 10..]));
@@ -395,11 +436,9 @@ fn a_file_from_before_needs_no_room_to_start() {
 }
 
 #[test]
+#[ignore = "system tier: needs root to mount a file system"]
 fn a_full_disk_refuses_a_command_and_takes_it_when_there_is_room() {
-    let Some(disk) = Full::mount() else {
-        println!("not shown: needs the privilege to mount");
-        return;
-    };
+    let disk = Full::mount();
     let (mut operators, mut state) = Operators::open(disk.path()).expect("the first start");
     carry_out(&mut operators, &mut state, put("a", 1, "one"));
     disk.fill();
@@ -418,7 +457,7 @@ fn a_full_disk_refuses_a_command_and_takes_it_when_there_is_room() {
     drop(operators);
 
     for said in [refused.to_string(), again.to_string()] {
-        assert!(said.starts_with("nothing was changed"), "{said}");
+        assert!(said.starts_with("the change was not applied"), "{said}");
         assert!(said.contains("operators.redb"), "{said}");
     }
     let (_, held) = Operators::open(disk.path()).expect("sound");

@@ -142,7 +142,10 @@ fn the_file_of_another_node_is_refused() {
     let refused = RaftFile::open(directory.path(), NODE + 1).expect_err("a copied file");
 
     let said = refused.to_string();
-    assert!(said.contains("belongs to node 0123456789abcdef"), "{said}");
+    assert!(
+        said.contains("belongs to node id 0123456789abcdef"),
+        "{said}"
+    );
     assert!(said.contains("raft.redb: damaged: "), "{said}");
 }
 
@@ -157,19 +160,17 @@ fn a_node_whose_file_is_gone_never_votes_again_under_its_number() {
 
     let said = refused.to_string();
     assert!(
-        said.contains("gone, but node 0123456789abcdef has voted"),
+        said.contains("missing, but this node (id 0123456789abcdef) has voted"),
         "{said}"
     );
-    assert!(said.contains("becomes a new node"), "{said}");
+    assert!(said.contains("rejoin the cluster as a new node"), "{said}");
     assert!(new.is_ok(), "another number: {new:?}");
 }
 
 #[test]
+#[ignore = "system tier: needs root to mount a file system"]
 fn a_full_disk_refuses_entries_by_name_of_the_file_and_loses_none_that_it_took() {
-    let Some(disk) = Full::mount() else {
-        println!("not shown: needs the privilege to mount");
-        return;
-    };
+    let disk = Full::mount();
     let file = RaftFile::open(disk.path(), NODE).expect("a new file");
     file.save_vote(&Vote::new(3, NODE)).expect("room");
     file.append(&[command(0)], None).expect("room");
@@ -216,8 +217,8 @@ fn a_record_that_is_gone_changed_or_moved_is_named_at_the_next_start_and_when_it
     let cases: [(Option<&[u8]>, &str); 5] = [
         (None, "log entry 5 is missing"),
         (Some(&changed), "log entry 5 has checksum"),
-        (Some(&moved), "log entry 5 was written for place 6"),
-        (Some(&nonsense), "log entry 5 cannot be read"),
+        (Some(&moved), "log entry 5 was written for index 6"),
+        (Some(&nonsense), "log entry 5 cannot be decoded"),
         (Some(b"short"), "log entry 5 has 5 bytes"),
     ];
     for (bytes, said) in cases {
@@ -238,7 +239,7 @@ fn a_record_that_is_gone_changed_or_moved_is_named_at_the_next_start_and_when_it
         }
         assert!(refused.to_string().contains(said), "{refused}");
         assert!(
-            refused.to_string().contains("never put an older copy"),
+            refused.to_string().contains("never restore an older copy"),
             "{refused}"
         );
     }
@@ -251,7 +252,7 @@ fn a_snapshot_with_a_changed_or_missing_piece_is_named() {
             Some(&b"changed, and long enough"[..]),
             "snapshot piece 1 has checksum",
         ),
-        (None, "snapshot has 1048576 bytes, was written with 1572864"),
+        (None, "snapshot has 1048576 bytes, expected 1572864"),
     ] {
         let directory = directory();
         let file = filled(&directory);
