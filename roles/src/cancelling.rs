@@ -45,7 +45,12 @@ impl MayCancel {
     /// The line of those whom an order took off on this core.
     pub(crate) fn tell_met(clients: &[SocketAddr]) {
         let (met, whom) = (clients.len(), &clients[..clients.len().min(NAMED_MAX)]);
-        tracing::info!(met, ?whom, "clients taken off");
+        let whom: Vec<_> = whom.iter().map(SocketAddr::to_string).collect();
+        tracing::info!(
+            met,
+            whom = whom.join(", "),
+            "registrations of clients removed"
+        );
     }
 
     /// The line of an operator's order. Of refusals only some have one, as any client can cause as many as it likes.
@@ -55,16 +60,17 @@ impl MayCancel {
         is_allowed: bool,
         refusals: &Seldom,
     ) {
-        let asked = &connections[..connections.len().min(NAMED_MAX)];
+        let asked = || connections[..connections.len().min(NAMED_MAX)].join(", ");
+        let peer = peer.map(tracing::field::display);
         let named = connections.len();
         if !is_allowed {
             if let Some(unsaid) = refusals.pass() {
                 tracing::warn!(
-                    ?asked,
+                    asked = asked(),
                     named,
-                    ?peer,
+                    peer,
                     unsaid,
-                    "this address may take no client off"
+                    "CancelAddressRequest refused: the address is not in [admin] cancel_address_from"
                 );
             }
             return;
@@ -73,11 +79,11 @@ impl MayCancel {
             role = "session",
             protocol = "bolt",
             path = "CancelAddressRequest",
-            ?asked,
+            asked = asked(),
             named,
-            ?peer,
+            peer,
             applied = true,
-            "operator's change"
+            "admin change"
         );
     }
 }

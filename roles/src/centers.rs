@@ -186,7 +186,7 @@ impl Centers {
     pub(crate) fn trouble(&self) -> Option<String> {
         let lost: Vec<_> = self.lost().map(|line| &*line.center).collect();
         let say = |lost: String| {
-            format!("data center {lost} is not reached: what it published stays as it was")
+            format!("data center {lost} is unreachable; serving its last known publishers")
         };
         (!lost.is_empty()).then(|| say(lost.join(", ")))
     }
@@ -295,7 +295,7 @@ impl Line {
             let is_sealed = speaks_tls(&named);
             let why = match &server {
                 Some(server) => self.visit((server, is_sealed), &mut backoff, &inbox).await,
-                None => "it does not tell who takes clients".to_owned(),
+                None => "the node did not return a list of session servers".to_owned(),
             };
             if self.is_wanted() {
                 self.be_without(server.as_ref().unwrap_or(&named), &why, &inbox);
@@ -356,12 +356,12 @@ impl Line {
     }
 
     async fn seal(&self, wire: &Dialled, server: &str) -> Result<(), String> {
-        let lacking = "set [tls] authority to the file by which its nodes are known";
+        let lacking = "TLS needs a certificate authority: set [tls] authority to the CA file of the remote data center";
         let trust = self.trust.as_ref().ok_or(lacking)?;
         let host = server.rsplit_once(':').map_or(server, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let sealed = rt::within(limits::LINK_HANDSHAKE_MAX, wire.seal(trust, host)).await;
-        let sealed = sealed.ok_or("it did not say who it is")?;
+        let sealed = sealed.ok_or("TLS handshake timed out")?;
         sealed.map_err(|error| error.to_string())
     }
 
@@ -373,14 +373,14 @@ impl Line {
                 center,
                 server,
                 why,
-                "connection to another data center ended, dialling on"
+                "connection to a remote data center closed; reconnecting"
             );
         } else if !self.is_lost.replace(true) {
             tracing::warn!(
                 center,
                 server,
                 why,
-                "another data center is not reached: what it published stays as it was"
+                "remote data center unreachable; serving its last known publishers"
             );
             inbox.tell_news();
         }
@@ -390,10 +390,7 @@ impl Line {
     fn be_heard(&self, inbox: &Inbox) {
         self.is_heard.set(true);
         if self.is_lost.take() {
-            tracing::info!(
-                center = &*self.center,
-                "another data center is reached again"
-            );
+            tracing::info!(center = &*self.center, "remote data center reachable again");
             inbox.tell_news();
         }
     }
@@ -425,7 +422,9 @@ impl Line {
                 Poll::Pending
             });
             match wire.say(&unsaid.await).await {
-                Ok(()) if !self.is_wanted() => return "nobody looks there".to_owned(),
+                Ok(()) if !self.is_wanted() => {
+                    return "no subscriber needs this data center".to_owned();
+                }
                 Ok(()) => {}
                 Err(error) => return error.to_string(),
             }
@@ -441,7 +440,7 @@ impl Line {
                     self.take(&mut buffer, inbox)?;
                     self.be_heard(inbox);
                 }
-                Some(Ok(0)) => return Err("it closed the connection".to_owned()),
+                Some(Ok(0)) => return Err("the server closed the connection".to_owned()),
                 Some(Err(error)) => return Err(error.to_string()),
                 None => self.ask_for_life()?,
             }
@@ -474,7 +473,7 @@ impl Line {
                             center,
                             why,
                             unsaid,
-                            "another data center does not tell of a service"
+                            "remote data center refused a subscription"
                         );
                     }
                 }

@@ -12,9 +12,9 @@ const BUILT_AT: &str = env!("ROLLCALL_BUILT_AT");
 pub(crate) fn doubt(now: Duration, is_synchronised: Option<bool>) -> Option<&'static str> {
     let built_at = BUILT_AT.parse().map_or(Duration::ZERO, Duration::from_secs);
     if now < built_at {
-        return Some("it is before the time when this program was built");
+        return Some("the system time is earlier than the time when this binary was built");
     }
-    (is_synchronised == Some(false)).then_some("nothing keeps it synchronised")
+    (is_synchronised == Some(false)).then_some("the system clock is not synchronised")
 }
 
 /// Warns of a clock that is not to be trusted. For starts that know of no version that was given before.
@@ -23,8 +23,8 @@ pub(crate) fn warn_of_doubts() {
     if let Some(why) = doubt(now, host::clock_is_synchronised()) {
         tracing::warn!(
             why,
-            "no earlier life is known here, so versions come from the clock alone: clients that hold higher ones from before ignore pushes \
-             until it has passed them"
+            "the system clock may be wrong and there is no journal from a previous run; versions come from the clock, so clients that hold \
+             higher versions ignore pushes until it catches up"
         );
     }
 }

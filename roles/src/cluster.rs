@@ -78,7 +78,7 @@ impl Cluster {
         let runs_meta = own.is_some() || RaftFile::is_in(directory);
         if runs_meta && own.is_none() {
             tracing::info!(
-                "this node runs meta, as operators said while it ran: put it in [cluster] meta of all nodes"
+                "this node was made a meta node at runtime; add it to [cluster] meta on all nodes"
             );
         }
         let identity = Identity {
@@ -133,7 +133,7 @@ impl Cluster {
         let plan = self.raft_plan.clone();
         let (ready, readiness) = mpsc::sync_channel(1);
         let (port, core) = RaftPort::start(plan, ready).map_err(|error| error.to_string())?;
-        let ended = || Err("the Raft core ended while starting".to_owned());
+        let ended = || Err("the Raft thread exited during startup".to_owned());
         readiness.recv().unwrap_or_else(|_| ended())?;
         self.raft = Some(port);
         Ok(Some(core))
@@ -150,9 +150,10 @@ impl Cluster {
             cluster = &*identity.cluster,
             node = format!("{:016x}", identity.node.0),
             name = &*identity.name,
+            address = &*identity.advertised.links,
             roles = %identity.roles,
             others = self.raft_plan.others.join(","),
-            "one of several nodes"
+            "starting in cluster mode"
         );
         let log: Box<dyn Listener> = Box::new(LinkLog);
         let desk = Rc::new(Desk {
@@ -176,7 +177,7 @@ impl Cluster {
             version: env!("CARGO_PKG_VERSION").into(),
             remembers: self.remembers,
         };
-        Door::open(&self.local, self.door);
+        Door::open(&self.local, self.door)?;
         let others = &self.raft_plan.others;
         others.iter().for_each(|other| links.keep(other));
         let clients = Clients::new(me.id, self.balance_after);
@@ -218,8 +219,8 @@ fn warn_of_loopback(config: &Config, told: &str) {
     if leads_nowhere && !config.cluster.listen.is_loopback() {
         tracing::warn!(
             told,
-            "clients of other nodes are told of this one under an address that leads them to their own host: \
-             --bind or --listen an address that they reach, or --advertise one"
+            "this node advertises a loopback address, which remote clients cannot reach; \
+             set a reachable address with --bind, --listen or --advertise"
         );
     }
 }

@@ -34,9 +34,18 @@ impl ConnectionListener for ConnectionLog {
         match ended_by {
             // Bad frames are told of by the address, and not each.
             EndedBy::Us(reason) if !matches!(reason, Reason::Drain | Reason::BadFrame) => {
-                tracing::info!(connection = %connect_id, ?reason, "client cut off");
+                tracing::info!(connection = %connect_id, ?reason, "client connection closed by the server");
             }
-            ended_by => tracing::debug!(connection = %connect_id, ?ended_by, "client disconnected"),
+            ended_by => {
+                let ended_by = match ended_by {
+                    EndedBy::Peer | EndedBy::PeerUnheard => "client",
+                    EndedBy::Silent => "idle timeout",
+                    EndedBy::Operator => "operator",
+                    EndedBy::Us(Reason::Drain) => "drain",
+                    EndedBy::Us(_) => "invalid frame",
+                };
+                tracing::debug!(connection = %connect_id, ended_by, "client disconnected");
+            }
         }
     }
 }

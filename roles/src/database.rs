@@ -80,7 +80,7 @@ impl fmt::Display for OpenError {
             Self::File(path, error) => {
                 write!(
                     f,
-                    "{}: {error}; let this user read and write it",
+                    "{}: {error}; make sure that this user can read and write the file",
                     path.display()
                 )
             }
@@ -89,7 +89,7 @@ impl fmt::Display for OpenError {
             }
             Self::Format { path, found, known } => write!(
                 f,
-                "{}: has format {found}, this version knows format {known}: start the version that wrote it",
+                "{}: file format {found} is not supported (this version uses format {known}); start the version that wrote it",
                 path.display()
             ),
         }
@@ -197,7 +197,7 @@ impl Kind {
                 found,
                 known: self.format,
             }),
-            None => Err(self.damaged(path, "it does not say its format")),
+            None => Err(self.damaged(path, "the format number is missing")),
         }
     }
 }

@@ -115,10 +115,12 @@ impl Dns {
         Sockets { datagrams, streams }: Sockets,
         (seed, rules): (Seed, Rules),
         ringer: &Ringer,
-    ) -> Option<Rc<Self>> {
-        let address = datagrams.first()?.local_addr().ok()?;
-        let unable = |error| tracing::error!(%error, "nobody is answered by DNS");
-        let desk = Desk::new(datagrams, ringer).map_err(unable).ok()?;
+    ) -> std::io::Result<Option<Rc<Self>>> {
+        let Some(socket) = datagrams.first() else {
+            return Ok(None);
+        };
+        let address = socket.local_addr()?;
+        let desk = Desk::new(datagrams, ringer)?;
         let dns = Rc::new_cyclic(|itself| Self {
             itself: Weak::clone(itself),
             nacos: Rc::clone(nacos),
@@ -134,9 +136,8 @@ impl Dns {
             looked_at: Cell::default(),
             rules,
         });
-        let streams = Streams::start(streams, &dns).map_err(unable).ok();
-        dns.streams.replace(streams);
-        Some(dns)
+        dns.streams.replace(Some(Streams::start(streams, &dns)?));
+        Ok(Some(dns))
     }
 
     /// Answers the questions that are there, up to a bound: registrations and pushes have their turn after. False if there were none.
@@ -238,7 +239,7 @@ impl Dns {
         }
         self.follow(now, question, service, names)
             .map_err(|reason| {
-                tracing::debug!(reason, name = %question.name, "a name is not followed");
+                tracing::debug!(reason, name = %question.name, "cannot subscribe to the service of a DNS name");
                 Answer::refused(Code::ServFail)
             })
     }

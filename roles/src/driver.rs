@@ -215,7 +215,7 @@ impl Driver {
             tracing::warn!(
                 core = self.core.0,
                 pause_ms,
-                "this core stood still: what queued up is heard before anybody's end is taken, silence counts anew"
+                "event loop stalled; draining pending input and resetting idle timers"
             );
             self.roles.stats.standstills += 1;
             self.roles.stats.standstill_ms += pause_ms;
@@ -265,7 +265,7 @@ impl Driver {
         for report in self.roles.machines.reports.drain(..) {
             match report {
                 Report::JournalDegraded(reason) => {
-                    tracing::error!(core, reason, "journal degraded, pushes go on without it")
+                    tracing::error!(core, reason, "journal degraded; pushes continue without it")
                 }
                 Report::JournalRecovered => tracing::info!(core, "journal recovered"),
                 Report::ReturnExtended { missing, awaited } => {
@@ -273,16 +273,11 @@ impl Driver {
                         core,
                         missing,
                         awaited,
-                        "most publishers from before the restart are missing, they are awaited for longer"
+                        "most publishers have not reconnected since the restart; extending the grace period"
                     )
                 }
                 Report::ReturnOver { removed, awaited } => {
-                    tracing::info!(
-                        core,
-                        removed,
-                        awaited,
-                        "publishers from before the restart are no longer awaited"
-                    )
+                    tracing::info!(core, removed, awaited, "restart grace period ended")
                 }
             }
         }
@@ -400,7 +395,11 @@ impl Driver {
         self.roles.machines.hear(session::Event::Draining);
         let clients = self.clients_by_age().into_iter();
         let clients: Vec<_> = clients.map(|(_, id)| id).collect();
-        tracing::debug!(core = self.core.0, clients = clients.len(), "handing over");
+        tracing::debug!(
+            core = self.core.0,
+            clients = clients.len(),
+            "draining client connections"
+        );
         let now = self.roles.machines.now.monotonic;
         self.handover = Some(Handover::new(now, over, clients));
     }

@@ -1,5 +1,6 @@
 //! What travels on the lanes between the executors of one process.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,7 +45,12 @@ pub(crate) struct Neighbours {
     pub(crate) others: Vec<(NodeId, Box<str>, u64)>,
     /// The life in which this node is listed.
     pub(crate) incarnation: u64,
+    /// All nodes, this one included.
+    pub(crate) labels: NodeLabels,
 }
+
+/// `name (address)` of each node, for log messages.
+pub(crate) type NodeLabels = Arc<BTreeMap<NodeId, String>>;
 
 /// What the control executor wants of a data core.
 #[derive(Debug)]

@@ -62,7 +62,7 @@ pub fn read_again() {
         Err(error) => {
             return tracing::error!(
                 error,
-                "the log's settings stay: the configuration cannot be read"
+                "cannot reload the configuration; keeping the current log settings"
             );
         }
     };
@@ -74,8 +74,8 @@ pub fn read_again() {
     trail::follow_one_in(follow_one_in);
     let changed = handle.reload(filter.to_env_filter());
     match changed {
-        Ok(()) => tracing::info!(%filter, follow_one_in, "the log's settings were read again"),
-        Err(error) => tracing::error!(%error, "the log's filter stays"),
+        Ok(()) => tracing::info!(%filter, follow_one_in, "log settings reloaded"),
+        Err(error) => tracing::error!(%error, "cannot change the log filter"),
     }
 }
 

@@ -60,7 +60,7 @@ pub(crate) struct Machines {
     life: Option<Incarnation>,
     /// Empty but for its memory: `wanted` is sorted here.
     sorted: Vec<session::Effect>,
-    trail: Trail,
+    pub(crate) trail: Trail,
 }
 
 impl Machines {

@@ -629,7 +629,7 @@ impl grpc::Service for Nacos {
             }
             Err(error) => {
                 let connection = connection.id;
-                tracing::debug!(%connection, %error, "a Nacos client says what nobody knows");
+                tracing::debug!(%connection, %error, "ignoring an unrecognized message on a Nacos client stream");
             }
         }
     }

@@ -21,8 +21,8 @@ const KIND: Kind = Kind {
     oldest_format: FORMAT_BEFORE,
     // It is read once and then written a little at a time.
     cache_bytes: 1 << 20,
-    remedy: "it holds what operators set (persistent data, switches, blacklist, clients off): put a backup in its place, or move it away \
-             to start without any of it",
+    remedy: "the file holds the admin settings (persistent data, switches, blacklist, disabled clients); restore it from a backup, or move it \
+             away to start without them",
 };
 const FORMAT_BEFORE: u32 = 1;
 const COMMANDS: TableDefinition<u64, &[u8]> = TableDefinition::new("commands");
@@ -127,15 +127,14 @@ impl Operators {
         let held = read(database).map_err(|error| KIND.told(&self.path, error))?;
         let damaged = |what: &str| KIND.damaged(&self.path, what);
         let mut state = match &held.state {
-            Some(bytes) => {
-                decode_state(format, bytes).ok_or_else(|| damaged("its state cannot be read"))?
-            }
+            Some(bytes) => decode_state(format, bytes)
+                .ok_or_else(|| damaged("the saved state cannot be decoded"))?,
             None => MetaState::default(),
         };
         for (place, bytes) in &held.commands {
             decode::<MetaCommand>(bytes)
                 .and_then(|command| state.apply(command).ok())
-                .ok_or_else(|| damaged(&format!("command {place} cannot be read")))?;
+                .ok_or_else(|| damaged(&format!("command {place} cannot be decoded")))?;
         }
         let cluster = held.cluster.and_then(|bytes| bytes.try_into().ok());
         self.cluster = cluster.map(u64::from_le_bytes).map(ClusterId);
@@ -168,7 +167,7 @@ impl Operators {
                 Ok(())
             }
             Err(error) => Err(NotStored(format!(
-                "nothing was changed, because it cannot be kept: {}: {error}",
+                "the change was not applied because it cannot be saved: {}: {error}",
                 self.path.display()
             ))),
         }

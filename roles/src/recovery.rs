@@ -109,13 +109,13 @@ impl Journals {
             None => true,
         };
         if current.is_some() && rule_is_new {
-            tracing::warn!(journal = %root.display(), "not known to be written under this rule for which core has which service: all of it is read and written anew");
+            tracing::warn!(journal = %root.display(), "the journal may use a different mapping of services to cores; rewriting it");
         }
         let is_gone = durability != Durability::Off
             && current.is_none()
             && root.with_extension(BEGUN).exists();
         if is_gone {
-            tracing::error!(journal = %root.display(), "gone: nothing is known of who published before, lists are withheld until their publishers may be back");
+            tracing::error!(journal = %root.display(), "the journal is missing; withholding pushes until publishers have had time to reconnect");
         }
         let is_other = |current: &Current| current.cores != cores || rule_is_new;
         let before = current.filter(is_other);
@@ -197,7 +197,7 @@ impl Journals {
         if !file.exists()
             && let Err(error) = replace(&file, b"")
         {
-            tracing::warn!(%error, "a start without the journal would not know that there was one");
+            tracing::warn!(%error, "cannot write the journal marker file; a later start cannot detect a missing journal");
         }
     }
 
@@ -208,7 +208,7 @@ impl Journals {
         }
         let said = replace(&self.root.join(RULE), rule().as_bytes());
         if let Err(error) = said {
-            tracing::warn!(%error, "the next start does not know by which rule the journal is written");
+            tracing::warn!(%error, "cannot record the mapping of services to cores; the next start will rewrite the journal");
         }
     }
 
@@ -228,11 +228,11 @@ impl Journals {
             .and_then(|_| remove_if_there(&outdated));
         match removed {
             Ok(true) => {
-                tracing::info!(%journal, "removed: this life keeps no journal, and what is there would be outdated")
+                tracing::info!(%journal, "removed the old journal because journaling is off")
             }
             Ok(false) => {}
             Err(error) => {
-                tracing::warn!(%journal, %error, "not removed: do so before the journal is turned on again, it is outdated then");
+                tracing::warn!(%journal, %error, "cannot remove the old journal; delete it before you turn journaling on again");
             }
         }
     }
@@ -244,7 +244,7 @@ impl Journals {
                 let removed = match self.is_damaged.load(Relaxed) {
                     true => set_aside(&path).map(|kept| {
                         let (era, kept) = (path.display(), kept.display());
-                        tracing::warn!(%era, %kept, "set aside, as not all of it could be read");
+                        tracing::warn!(%era, %kept, "moved a damaged journal generation aside");
                     }),
                     false => fs::remove_dir_all(&path),
                 };
@@ -307,7 +307,7 @@ impl Journals {
             tracing::warn!(
                 core = core.0,
                 services,
-                "in the journal of a core that does not have them, they are not served"
+                "ignoring journaled services that belong to another core"
             );
         }
         // A first start that was killed has said nothing either, and shown nothing.
@@ -366,18 +366,18 @@ fn unsaid(root: &Path, why: &str) -> Result<Option<Current>, RecoveryError> {
     };
     match eras(root)?[..] {
         [] if !file.exists() => Ok(None),
-        [] => lost("and no era of a journal is there"),
+        [] => lost("and no journal generation exists"),
         [era] => match eras(&root.join(era.to_string()))?.pop() {
             Some(last) => {
                 let cores = u16::try_from(last.saturating_add(1)).unwrap_or(u16::MAX);
-                tracing::warn!(file = %file.display(), why, era, cores, "no word on which journal counts; there is only one");
+                tracing::warn!(file = %file.display(), why, era, cores, "cannot read which journal generation is current; using the only one");
                 Ok(Some(Current { era, cores }))
             }
             // The very first start was killed.
             None if era == 0 => Ok(None),
-            None => lost("and the only era of a journal is empty"),
+            None => lost("and the only journal generation is empty"),
         },
-        _ => lost("though several eras of a journal are there"),
+        _ => lost("and several journal generations exist"),
     }
 }
 
@@ -435,8 +435,8 @@ impl fmt::Display for RecoveryError {
                 let data = journal.parent().unwrap_or(journal);
                 write!(
                     f,
-                    "{}: {why}: put it back from a copy that is as new as the rest, or move {} away to begin without it, subscribers are \
-                     then shown only those publishers who are back; `rollcall journal {}` tells what can be read",
+                    "{}: {why}; restore the file from a copy that is as recent as the rest of the journal, or move {} away to start without a \
+                     journal (subscribers then see only publishers that have reconnected); `rollcall journal {}` shows what is readable",
                     file.display(),
                     journal.display(),
                     data.display()

@@ -90,7 +90,7 @@ impl Service<Bolt> for Roles {
             return;
         };
         if let Some(untold) = self.complain(peer.ip(), "", "frame") {
-            tracing::warn!(connection = %connect_id, %peer, %error, untold, "bad frame, closing; further ones of this address are counted");
+            tracing::warn!(connection = %connect_id, %peer, %error, untold, "invalid frame; closing the connection (repeats from this address are counted, not logged)");
         }
     }
 
@@ -197,7 +197,7 @@ impl Roles {
             let is_allowed = peer.is_some_and(|peer| self.may_cancel.allows(peer));
             MayCancel::tell(peer, connections, is_allowed, &self.refused_cancels);
             if !is_allowed {
-                let why = "this address may take no client off: list it under [admin] cancel_address_from";
+                let why = "this address is not allowed to send CancelAddressRequest; add it to [admin] cancel_address_from";
                 self.stats.responses_refused += 1;
                 message::result::write_refusal(out.bytes(), frame, why);
                 return Flow::Continue;
@@ -238,7 +238,7 @@ impl Roles {
             && let Glance { data_id, app } = Glance::at(frame)
             && let Some(untold) = self.complain(peer, &app, what_is_wrong(error))
         {
-            tracing::warn!(connection = %connect_id, %peer, service = data_id, app, reason = %error, untold, "request refused; further ones of this address are counted");
+            tracing::warn!(connection = %connect_id, %peer, service = data_id, app, reason = %error, untold, "request refused (repeats from this address are counted, not logged)");
         }
         *match error {
             MessageError::UnknownClass { .. } | MessageError::WrongClass { .. } => {
@@ -274,7 +274,7 @@ impl Roles {
         if let Some(peer) = self.machines.session().peer(connect_id)
             && let Some(untold) = self.complain(peer.ip(), app, refusal.word())
         {
-            tracing::warn!(connection = %connect_id, %peer, service, app, reason = %refusal, untold, "registration refused; further ones of this address and reason are counted");
+            tracing::warn!(connection = %connect_id, %peer, service, app, reason = %refusal, untold, "registration refused (repeats with this address and reason are counted, not logged)");
         }
     }
 

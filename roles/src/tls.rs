@@ -83,12 +83,12 @@ impl Tls {
         let left_ms = self.ends_ms()?.saturating_sub(Clock::now().wall_ms);
         let days = Duration::from_millis(left_ms).as_secs() / DAY;
         let when = match left_ms {
-            0 => "has ended, so clients refuse it".to_owned(),
-            _ if days < RENEW_BEFORE_DAYS => format!("ends in {days} days"),
+            0 => "has expired, so clients reject it".to_owned(),
+            _ if days < RENEW_BEFORE_DAYS => format!("expires in {days} days"),
             _ => return None,
         };
         Some(format!(
-            "the TLS certificate of this node {when}: replace the file [tls] certificate"
+            "the TLS certificate of this node {when}: replace the file named by [tls] certificate"
         ))
     }
 
@@ -98,9 +98,9 @@ impl Tls {
             return;
         };
         match credentials.read_again() {
-            Ok(()) => tracing::info!("TLS files read again"),
+            Ok(()) => tracing::info!("TLS files reloaded"),
             Err(error) => {
-                tracing::error!(%error, "TLS goes on with what was read before: mend the file, it is read again then");
+                tracing::error!(%error, "cannot reload the TLS files; keeping the previous certificate until they are fixed");
             }
         }
     }

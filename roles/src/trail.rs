@@ -22,6 +22,8 @@ use rollcall_core::session::{self, Session};
 use rollcall_core::version::DatumVersion;
 use rollcall_io::seldom::Seldom;
 
+use crate::lanes::NodeLabels;
+
 /// So long the same services are followed.
 const TERM_MS: u64 = 10_000;
 
@@ -37,6 +39,8 @@ pub(crate) fn follow_one_in(services: u32) {
 pub(crate) struct Trail {
     core: CoreId,
     lines: Seldom,
+    /// Empty on a standalone node.
+    pub(crate) labels: NodeLabels,
 }
 
 /// A place that a change has come to.
@@ -52,7 +56,11 @@ struct Step<'a> {
 impl Trail {
     pub(crate) fn new(core: CoreId) -> Self {
         let lines = Seldom::new(limits::TRAIL_LINES_MAX, Duration::from_secs(1));
-        Self { core, lines }
+        Self {
+            core,
+            lines,
+            labels: NodeLabels::default(),
+        }
     }
 
     /// Whether any service is followed: asked before all else, as nearly always none is.
@@ -160,6 +168,14 @@ impl Trail {
         }
     }
 
+    fn label_of(&self, node: NodeId) -> &str {
+        match self.labels.get(&node) {
+            Some(label) => label,
+            None if self.labels.is_empty() => "this node",
+            None => "a node that has left",
+        }
+    }
+
     fn say(&self, now: Now, step: &str, service: &DataInfoId, with: Step<'_>) {
         if !is_followed(now, service, ONE_IN.load(Ordering::Relaxed)) {
             return;
@@ -173,7 +189,8 @@ impl Trail {
             version = with.version.map(DatumVersion::wire),
             connection = with.connection.map(tracing::field::display),
             node = with.node.map(|node| format!("{:016x}", node.0)),
-            "followed"
+            peer = with.node.map(|node| self.label_of(node)),
+            "change traced"
         );
     }
 }

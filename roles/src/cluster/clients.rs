@@ -87,7 +87,7 @@ impl Member {
                 tracing::info!(
                     clients = self.clients.here(),
                     part = round.part,
-                    "others have fewer clients: some of this node's are asked to move"
+                    "rebalancing clients: moving some connections to nodes with fewer clients"
                 );
                 control.give_away(round);
             }

@@ -123,7 +123,7 @@ impl Member {
         let broken = self.health().and_then(|health| health.trouble);
         let lost = || {
             let is_lost = self.leader().is_none();
-            is_lost.then(|| "no meta node leads: nobody can change anything, nodes go on with what they know".to_owned())
+            is_lost.then(|| "no Raft leader: admin settings and membership cannot change; nodes keep serving with the last known cluster state".to_owned())
         };
         broken.or_else(lost)
     }

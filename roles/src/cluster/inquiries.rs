@@ -75,7 +75,7 @@ impl Member {
         self.inquire(node, Matter::Digest(digest))
     }
 
-    /// What another node says to a Nacos client; nothing if it does not answer soon.
+    /// What another node says to a Nacos client; nothing if the node did not respond soon.
     pub(crate) fn pass_on(self: &Rc<Self>, home: NodeId, visit: Visit) -> Pending<Option<Vec<u8>>> {
         self.inquire(home, Matter::Visit(visit))
     }
@@ -88,7 +88,7 @@ impl Member {
         decode(&self.inquire(leader, Matter::Clients).await?)
     }
 
-    /// Has a node run meta from here on, or no more. If it does not answer, the leader takes it out of those that do.
+    /// Has a node run meta from here on, or no more. If the node did not respond, the leader takes it out of those that do.
     pub(crate) async fn change_meta(
         self: Rc<Self>,
         node: NodeId,
@@ -102,7 +102,7 @@ impl Member {
             let leader = leader.ok_or_else(|| NotCommitted::NoLeader.to_string())?;
             answer = self.inquire(leader, Matter::Dismiss(node)).await;
         }
-        let silent = || Err("it does not answer".to_owned());
+        let silent = || Err("the node did not respond".to_owned());
         let answer = answer.and_then(|answer| decode(&answer));
         answer.unwrap_or_else(silent)
     }

@@ -197,7 +197,7 @@ impl Member {
         &self.local
     }
 
-    /// Whether the cluster was begun anew without this meta node: it can only end.
+    /// Whether the cluster was recovered from one meta node; switching to its generation without this meta node: it can only end.
     pub(crate) fn is_outlived(&self) -> bool {
         self.local.is_outlived()
     }
@@ -258,7 +258,9 @@ impl Member {
             let now = Clock::monotonic();
             if now.since(said_at) >= limits::IN_STEP_MAX {
                 said_at = now;
-                tracing::warn!("no word of the cluster yet: clients are served when there is");
+                tracing::warn!(
+                    "still waiting to join the cluster; clients are not served until then"
+                );
                 systemd::still_starting("waiting for the cluster", 2 * limits::IN_STEP_MAX);
             }
         }
@@ -380,9 +382,13 @@ impl Member {
             Told::Committed(place, command) => {
                 self.place.set(place);
                 self.recent.borrow_mut().add(place, command.clone());
+                let leaving = match &command {
+                    ClusterCommand::NodeLeft { id, .. } => self.state().node(*id).cloned(),
+                    _ => None,
+                };
                 let outcome = self.state.borrow_mut().apply(command.clone());
                 if let Ok(done) = outcome {
-                    self.carry_out(command, &done);
+                    self.carry_out(command, &done, leaving.as_ref());
                 }
             }
             Told::Jumped(place, state) => {
@@ -391,7 +397,10 @@ impl Member {
                 let generation = state.generation();
                 let former = self.state.replace(*state);
                 if former.founding().is_some() && former.generation() < generation {
-                    tracing::warn!(generation, "the cluster was begun anew");
+                    tracing::warn!(
+                        generation,
+                        "the cluster was recovered from one meta node; switching to its generation"
+                    );
                     // Those that did not hear of it are refused.
                     self.links.cut_all();
                 }
@@ -413,7 +422,8 @@ impl Member {
         self.wakers.borrow_mut().drain(..).for_each(Waker::wake);
     }
 
-    fn carry_out(&self, command: ClusterCommand, done: &Done) {
+    /// `leaving` is the node that the command removes, as it was listed.
+    fn carry_out(&self, command: ClusterCommand, done: &Done, leaving: Option<&Node>) {
         match command {
             ClusterCommand::Operators(of_operators) => {
                 let Some(control) = self.control.upgrade().filter(|_| self.is_in_step()) else {
@@ -433,9 +443,13 @@ impl Member {
                 tracing::info!(node = %node.name, roles = %node.roles, address = &*node.advertised.links, "node joined the cluster");
             }
             ClusterCommand::NodeLeft { id, .. } if *done != Done::Unchanged => {
+                // A node that is not listed has left already, or never joined.
+                let Some(node) = leaving else { return };
                 tracing::info!(
                     node = format!("{:016x}", id.0),
-                    "node is gone from the cluster"
+                    name = &*node.name,
+                    address = &*node.advertised.links,
+                    "node left the cluster"
                 );
             }
             _ => {}

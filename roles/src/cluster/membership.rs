@@ -68,7 +68,7 @@ impl Member {
                 Ok(Err(ClusterRefusal::Ended { .. })) => {
                     let life = host::random();
                     tracing::warn!(
-                        "this node was declared gone: it joins anew, as another life of it"
+                        "the cluster declared this node dead; rejoining with a new incarnation"
                     );
                     {
                         let mut me = member.me.borrow_mut();
@@ -78,7 +78,7 @@ impl Member {
                     member.tend();
                 }
                 Ok(Err(refused)) if !member.was_refused.replace(true) => {
-                    tracing::error!(%refused, "this node is not let into the cluster, it asks on");
+                    tracing::error!(%refused, "the cluster refused this node; retrying");
                 }
                 // It asks again soon.
                 Ok(Ok(_) | Err(_)) | Err(_) => {}
@@ -110,7 +110,7 @@ impl Member {
         self.is_in_step.set(true);
         tracing::info!(
             epoch = self.state.borrow().epoch(),
-            "in step with the cluster"
+            "in sync with the cluster"
         );
         self.replace_at_cores();
         self.wake();
@@ -123,7 +123,7 @@ impl Member {
             tracing::error!(
                 bytes,
                 max,
-                "what operators set while this node was alone is too long to be taken over: set it again"
+                "this node's standalone admin settings are too large to import into the cluster; apply them again"
             );
         }
         bytes <= limits::ADOPTED_BYTES_MAX
@@ -138,9 +138,7 @@ impl Member {
             member.is_adopting.set(false);
             // If not, it looks again soon: the cluster may hold something by then.
             if matches!(outcome, Ok(Ok(_))) {
-                tracing::info!(
-                    "what operators set while this node was alone counts for the cluster"
-                );
+                tracing::info!("imported this node's standalone admin settings into the cluster");
                 member.tend();
             }
         });
@@ -202,9 +200,12 @@ impl Member {
         let member = Rc::clone(self);
         rt::spawn(async move {
             for (id, incarnation) in gone {
+                let listed = member.state().node(id).cloned();
                 tracing::warn!(
                     node = format!("{:016x}", id.0),
-                    "a node has not been heard of: it is gone"
+                    name = listed.as_ref().map(|node| &*node.name),
+                    address = listed.as_ref().map(|node| &*node.advertised.links),
+                    "node is unresponsive; removing it from the cluster"
                 );
                 member
                     .propose(ClusterCommand::NodeLeft { id, incarnation })

@@ -23,7 +23,7 @@ impl fmt::Display for NodeIdError {
         let file = file.display();
         write!(
             f,
-            "the id of this node, {file}, {why}; restore the file, or remove it to join as another node"
+            "the node id file {file} {why}; restore the file, or remove it to join as a new node"
         )
     }
 }

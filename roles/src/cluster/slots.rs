@@ -124,12 +124,19 @@ impl Member {
         self.slots.told.set(table.epoch());
         let others = state.nodes().filter(|node| node.id != me.id);
         let others = others.filter(|node| node.roles.session || node.roles.data);
+        let labels = state.nodes().map(|node| {
+            (
+                node.id,
+                format!("{} ({})", node.name, node.advertised.links),
+            )
+        });
         control.follow_slots(Arc::new(Neighbours {
             table: Arc::new(table.clone()),
             others: others
                 .map(|node| (node.id, node.advertised.links.clone(), node.incarnation))
                 .collect(),
             incarnation: me.incarnation,
+            labels: Arc::new(labels.collect()),
         }));
         drop((state, me));
         self.wake();

@@ -41,10 +41,13 @@ impl Member {
         }
         let roles = self.me().roles;
         if !(runs || roles.session || roles.data) {
-            return Err("it does nothing else: stop it, and take it out then".to_owned());
+            return Err(
+                "meta is the only role of this node; stop the node first, then remove it"
+                    .to_owned(),
+            );
         }
         if self.is_changing_roles.replace(true) {
-            return Err("it is about to change already".to_owned());
+            return Err("a role change is already in progress on this node".to_owned());
         }
         let changed = match runs {
             true => self.begin_to_vote().await,
@@ -58,7 +61,7 @@ impl Member {
             me.roles
         };
         self.local.plays(roles);
-        tracing::info!(%roles, "operators changed what this node does");
+        tracing::info!(%roles, "node roles changed by an operator");
         self.tend();
         Ok(())
     }
@@ -75,7 +78,9 @@ impl Member {
                 if port.dismiss(me).await.is_err() {
                     port.stop();
                 }
-                return Err("the meta nodes did not take it in: its log says why".to_owned());
+                return Err(
+                    "the Raft group did not admit the node in time; see the node's log".to_owned(),
+                );
             }
             rt::sleep(LOOK_EVERY).await;
         }
@@ -88,8 +93,9 @@ impl Member {
         let (port, core) = RaftPort::start(plan, ready).map_err(|error| error.to_string())?;
         self.raft_cores.borrow_mut().push(core);
         let started = rt::spawn_blocking(move || readiness.recv()).await;
-        let started = started.map_err(|_| "a thread has panicked".to_owned())?;
-        started.map_err(|_| "its Raft core ended while starting".to_owned())??;
+        let started =
+            started.map_err(|_| "the thread that waits for Raft to start panicked".to_owned())?;
+        started.map_err(|_| "the Raft thread exited during startup".to_owned())??;
         Ok(port)
     }
 
@@ -106,7 +112,7 @@ impl Member {
             drop(self.under_way.take());
             self.hear_from(Source::Links(follower));
             tracing::warn!(
-                "this meta node was taken out: take it out of [cluster] meta, too, or its next start joins again"
+                "this node was removed from the Raft group; remove it from [cluster] meta too, or it will rejoin at its next start"
             );
         } else {
             follower.end();
@@ -119,21 +125,27 @@ impl Member {
     pub(super) async fn dismiss(&self, node: NodeId) -> Result<(), String> {
         match self.source() {
             Source::Raft(port) => port.dismiss(node).await,
-            Source::Links(_) => Err("this node runs no meta".to_owned()),
+            Source::Links(_) => Err("this node is not a meta node".to_owned()),
         }
     }
 
     /// Has the cluster go on from what this node holds: for when most meta nodes are lost for good.
     pub(crate) async fn begin_anew(self: Rc<Self>) -> Result<Resumed, String> {
         if let Some(leader) = self.leader() {
+            let state = self.state();
+            let leader = state.node(leader).map_or_else(
+                || "a leader".to_owned(),
+                |node| format!("leader {} ({})", node.name, node.advertised.links),
+            );
             return Err(format!(
-                "most meta nodes are there, and node {:016x} leads them: take out who is lost with `rollcall meta remove`",
-                leader.0
+                "recovery is not needed: the meta nodes have a majority and {leader}; remove lost nodes with `rollcall meta remove`"
             ));
         }
         match self.source() {
             Source::Raft(port) => port.begin_anew().await,
-            Source::Links(_) => Err("it runs no meta: ask a node that does".to_owned()),
+            Source::Links(_) => {
+                Err("this node is not a meta node; send the request to a meta node".to_owned())
+            }
         }
     }
 }

@@ -41,6 +41,7 @@ impl Driver {
     /// This is who has which slot from here on, and where the others are reached.
     pub(super) fn follow(&mut self, neighbours: &Neighbours) {
         let incarnation = Incarnation(neighbours.incarnation);
+        self.roles.machines.trail.labels = Arc::clone(&neighbours.labels);
         self.roles.machines.follow(incarnation, &neighbours.table);
         let Some(links) = &mut self.links else {
             return;
@@ -51,7 +52,7 @@ impl Driver {
                 Ok(parcels) => links.parcels = Some(parcels),
                 Err(error) => {
                     let core = self.core.0;
-                    tracing::error!(core, %error, "no links to other nodes: trying again with the next table");
+                    tracing::error!(core, %error, "cannot start peer links; retrying with the next slot table");
                     return;
                 }
             }

@@ -36,7 +36,10 @@ impl Arriving {
             let error = StorageIOError::new(
                 ErrorSubject::Snapshot(Some(meta.signature())),
                 ErrorVerb::Write,
-                AnyError::error(format!("{total} bytes: longer than any state may be")),
+                AnyError::error(format!(
+                    "snapshot of {total} bytes: limit is {}",
+                    limits::RAFT_SNAPSHOT_BYTES_MAX
+                )),
             );
             return Arrived::Done(Box::new(Err(StorageError::from(error).into())));
         }

@@ -30,7 +30,7 @@ impl<P: RaftPeers> RaftNode<P> {
                 Step::Found(ids) => self.found(ids).await,
                 Step::Join(via) => drop(self.join(*via, address).await),
                 Step::Wait(why) if told.as_ref() != Some(&step) => {
-                    tracing::info!(%why, "this meta node waits for its cluster");
+                    tracing::info!(%why, "waiting to form or join the Raft group");
                 }
                 Step::Wait(_) => {}
             }
@@ -51,9 +51,9 @@ impl<P: RaftPeers> RaftNode<P> {
         let listed: BTreeSet<_> = self.charter.listed.iter().map(|it| &**it).collect();
         if held != listed {
             tracing::warn!(
-                ?held,
-                ?listed,
-                "the meta nodes are others than the list says"
+                held = Vec::from_iter(held).join(", "),
+                listed = Vec::from_iter(listed).join(", "),
+                "the Raft members differ from [cluster] meta; using the Raft members"
             );
         }
     }
@@ -130,9 +130,9 @@ impl<P: RaftPeers> RaftNode<P> {
         let members = members.map(|(id, address)| (id.0, BasicNode::new(address)));
         let members: BTreeMap<_, _> = members.collect();
         match self.raft.initialize(members).await {
-            Ok(()) => tracing::info!(nodes = ids.len(), "a cluster begins"),
+            Ok(()) => tracing::info!(nodes = ids.len(), "bootstrapping a new cluster"),
             // Somebody else's word was faster: this node is not empty any more.
-            Err(error) => tracing::info!(%error, "no cluster begins here"),
+            Err(error) => tracing::info!(%error, "skipping cluster bootstrap on this node"),
         }
     }
 

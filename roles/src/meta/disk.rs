@@ -79,7 +79,7 @@ impl Disk {
             Ok(()) => result.await.unwrap_or_else(|_| Err(self.closed())),
             Err(TrySendError::Full(_)) => Err(FileError {
                 path: self.path.clone(),
-                what: "the disk does not keep up".to_owned(),
+                what: "the disk is too slow: its queue is full".to_owned(),
             }),
             Err(TrySendError::Disconnected(_)) => Err(self.closed()),
         }
@@ -102,7 +102,7 @@ impl Disk {
     fn closed(&self) -> FileError {
         FileError {
             path: self.path.clone(),
-            what: "closed, or the thread that writes it has panicked".to_owned(),
+            what: "closed, or its writer thread panicked".to_owned(),
         }
     }
 }

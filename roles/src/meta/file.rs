@@ -25,8 +25,8 @@ pub(crate) const KIND: Kind = Kind {
     format: 1,
     oldest_format: 1,
     cache_bytes: 4 << 20,
-    remedy: "it holds the vote and the log of this meta node: never put an older copy in its place; remove it, `raft-owner` and `node`, and this \
-             becomes a new node that joins the others",
+    remedy: "the file holds the Raft vote and log of this meta node, so never restore an older copy; remove it together with `raft-owner` and \
+             `node` to rejoin the cluster as a new node",
 };
 /// Says for which node there was a Raft file, should that be gone: a node that forgot its vote would vote again.
 const OWNER_FILE: &str = "raft-owner";
@@ -110,7 +110,9 @@ impl RaftFile {
         if is_marked && !path.exists() {
             return Err(KIND.damaged(
                 &path,
-                format_args!("gone, but node {node:016x} has voted with it"),
+                format_args!(
+                    "the file is missing, but this node (id {node:016x}) has voted with it"
+                ),
             ));
         }
         let opened = KIND.open(directory, |write| prepare(write, node))?;
@@ -139,7 +141,9 @@ impl RaftFile {
             Some(owner) if owner == node => {}
             owner => {
                 let owner = owner.unwrap_or_default();
-                let what = format!("it belongs to node {owner:016x}, this is node {node:016x}");
+                let what = format!(
+                    "the file belongs to node id {owner:016x}, but this node's id is {node:016x}"
+                );
                 return Err(Fault::Record(what));
             }
         }
@@ -269,7 +273,7 @@ impl RaftFile {
         }
         if data.len() as u64 != described.bytes {
             let (found, written) = (data.len(), described.bytes);
-            let what = format!("snapshot has {found} bytes, was written with {written}");
+            let what = format!("snapshot has {found} bytes, expected {written}");
             return Err(Fault::Record(what));
         }
         Ok(Some((described.meta, data)))

@@ -42,7 +42,8 @@ fn resume(file: &RaftFile, me: u64, node: BasicNode) -> Result<Resumed, FileErro
         applied.take(&entry);
     }
     let Some(last) = applied.last else {
-        let what = "it holds nothing from which a cluster could go on".to_owned();
+        let what =
+            "the Raft log is empty, so the cluster cannot be recovered from this node".to_owned();
         let path = file.path().to_owned();
         return Err(FileError { path, what });
     };

@@ -43,6 +43,11 @@ pub trait RaftPeers: 'static {
 
     /// Which node answers at an address of the list, if one does; it may be this one.
     fn at(&self, address: &str) -> Option<NodeId>;
+
+    /// The name of a node for log messages, if it is known. It may be this node.
+    fn name_of(&self, _node: NodeId) -> Option<String> {
+        None
+    }
 }
 
 /// There is no way to a node, or its answer was lost with the way.
@@ -51,7 +56,7 @@ pub struct Unreachable;
 
 impl fmt::Display for Unreachable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("not reachable")
+        f.write_str("peer unreachable")
     }
 }
 
@@ -63,7 +68,7 @@ pub struct Malformed;
 
 impl fmt::Display for Malformed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("not a message of a meta node")
+        f.write_str("invalid Raft message")
     }
 }
 
@@ -143,10 +148,12 @@ pub(crate) enum Declined {
 impl fmt::Display for Declined {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::NotLeader(_) => "no meta node leads",
-            Self::Busy => "another change of the meta nodes is under way: try again soon",
-            Self::Unknown => "too few meta nodes answer: it may be done yet",
-            Self::Last => "it is the last meta node",
+            Self::NotLeader(_) => "no Raft leader",
+            Self::Busy => "another Raft membership change is in progress; retry shortly",
+            Self::Unknown => {
+                "no response from a majority of the meta nodes; the change may still take effect"
+            }
+            Self::Last => "cannot remove the last meta node",
         })
     }
 }

@@ -116,7 +116,8 @@ impl<P: RaftPeers> RaftNode<P> {
         let failed = |error: &dyn fmt::Display| StartError(error.to_string());
         let directory = directory.to_owned();
         let opened = rt::spawn_blocking(move || RaftFile::open(&directory, me.0)).await;
-        let opened = opened.map_err(|_| StartError("the file's thread has panicked".to_owned()))?;
+        let opened = opened
+            .map_err(|_| StartError("the thread that opens the Raft log panicked".to_owned()))?;
         let file = opened.map_err(|error| failed(&error))?;
         let disk = Disk::start(file).map_err(|error| failed(&error))?;
         Self::go_on(disk, me, charter, peers).await
@@ -172,7 +173,7 @@ impl<P: RaftPeers> RaftNode<P> {
     pub(super) async fn end_raft(&self) {
         self.has_ended.set(true);
         if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(%error, "Raft did not end in order");
+            tracing::warn!(%error, "Raft did not shut down cleanly");
         }
     }
 
@@ -300,7 +301,7 @@ impl<P: RaftPeers> RaftNode<P> {
         let leadership = self.judge();
         let has_changed = self.feed.borrow_mut().lead(leadership);
         if has_changed {
-            tracing::info!(?leadership, "leadership of the meta nodes");
+            self.log_leadership(leadership);
         }
         self.finish_change(leadership);
         self.draw(leadership);
@@ -309,9 +310,47 @@ impl<P: RaftPeers> RaftNode<P> {
         {
             tracing::error!(
                 trouble,
-                "this meta node takes no part until it is started again"
+                "Raft stopped on this node; fix the cause and restart the node"
             );
         }
+    }
+
+    fn log_leadership(&self, leadership: Leadership) {
+        let term = self.metrics.borrow().0.current_term;
+        let (leadership, leader) = match leadership {
+            Leadership::Leads { .. } => ("leader", self.me),
+            Leadership::Follows(NodeId(leader)) => ("follower", leader),
+            Leadership::Nobody => {
+                return tracing::info!(leadership = "none", term, "Raft leader lost");
+            }
+        };
+        tracing::info!(
+            leadership,
+            leader = self.peers.name_of(NodeId(leader)),
+            address = self.address_of(leader),
+            term,
+            "Raft leader changed"
+        );
+    }
+
+    /// The address of a Raft member.
+    pub(super) fn address_of(&self, id: u64) -> Option<String> {
+        let (metrics, _) = &*self.metrics.borrow();
+        let node = metrics.membership_config.membership().get_node(&id)?;
+        Some(node.addr.clone())
+    }
+
+    /// Raft members for a log message: `n1 (10.0.0.1:9614), 10.0.0.2:9614`. The name of a node is known only while it is connected.
+    pub(super) fn describe(&self, ids: &BTreeSet<u64>) -> String {
+        let described = ids.iter().map(|&id| {
+            let address = self.address_of(id);
+            let address = address.as_deref().unwrap_or("unknown address");
+            match self.peers.name_of(NodeId(id)) {
+                Some(name) => format!("{name} ({address})"),
+                None => address.to_owned(),
+            }
+        });
+        described.collect::<Vec<_>>().join(", ")
     }
 
     /// How long what this node just judged stays true where nothing is heard.

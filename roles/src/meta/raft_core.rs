@@ -134,8 +134,8 @@ impl RaftPort {
     ) -> Result<T, String> {
         let (answer, answered) = oneshot::channel();
         let put = self.orders.put(order(answer));
-        put.map_err(|_| "too much is under way: try again".to_owned())?;
-        let ended = |_| Err("its Raft core has ended".to_owned());
+        put.map_err(|_| "too many Raft requests are pending; retry".to_owned())?;
+        let ended = |_| Err("Raft has stopped on this node".to_owned());
         answered.await.unwrap_or_else(ended)
     }
 
@@ -187,7 +187,8 @@ impl Core {
         let door = Rc::new(Door::default());
         let service = Rc::clone(&door) as Rc<dyn Service>;
         let links = Links::start(&plan.local, Purpose::RAFT, service, Vec::new());
-        let links = links.map_err(|error| format!("no links between meta nodes: {error}"))?;
+        let links =
+            links.map_err(|error| format!("cannot start the links between meta nodes: {error}"))?;
         Ok(Self {
             plan,
             port,
@@ -202,6 +203,7 @@ impl Core {
         let me = plan.local.identity().node;
         let peers = LinkPeers {
             me,
+            local: Arc::clone(&plan.local),
             address: plan.address.clone(),
             links: self.links.clone(),
         };
@@ -255,7 +257,7 @@ impl Core {
                         let mut resumed = node.begin_anew(&self.plan.address).await;
                         match self.start().await {
                             Ok(next) => consensus = RaftConsensus(next),
-                            Err(why) => resumed = Err(format!("its Raft core cannot go on: {why}")),
+                            Err(why) => resumed = Err(format!("cannot restart Raft: {why}")),
                         }
                         // Who is of an earlier generation is refused.
                         self.links.cut_all();
@@ -273,7 +275,7 @@ impl Core {
     fn forget(&self) {
         if let Err(error) = RaftFile::remove(&self.plan.directory) {
             let directory = self.plan.directory.display();
-            tracing::warn!(%directory, %error, "what this node had as a meta node stays: remove raft.redb and raft-owner");
+            tracing::warn!(%directory, %error, "cannot delete the Raft state; remove raft.redb and raft-owner manually");
         }
     }
 }
@@ -322,6 +324,7 @@ impl Service for Door {
 /// The other meta nodes, over links.
 struct LinkPeers {
     me: NodeId,
+    local: Arc<Local>,
     address: String,
     links: Links,
 }
@@ -337,5 +340,13 @@ impl RaftPeers for LinkPeers {
             true => Some(self.me),
             false => self.links.at(address),
         }
+    }
+
+    fn name_of(&self, node: NodeId) -> Option<String> {
+        let linked = self.local.register().links().into_iter();
+        let mut known = linked
+            .map(|link| link.hello.identity)
+            .chain([self.local.identity()]);
+        known.find(|it| it.node == node).map(|it| it.name.into())
     }
 }

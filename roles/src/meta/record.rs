@@ -31,15 +31,12 @@ pub(crate) enum Flaw {
 impl fmt::Display for Flaw {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Short(bytes) => write!(f, "has {bytes} bytes, its head alone has {HEAD}"),
+            Self::Short(bytes) => write!(f, "has {bytes} bytes, less than its {HEAD}-byte header"),
             Self::Checksum { written, found } => {
-                write!(
-                    f,
-                    "has checksum {found:08x}, was written with {written:08x}"
-                )
+                write!(f, "has checksum {found:08x}, expected {written:08x}")
             }
-            Self::Place(place) => write!(f, "was written for place {place}"),
-            Self::Content => f.write_str("cannot be read"),
+            Self::Place(place) => write!(f, "was written for index {place}"),
+            Self::Content => f.write_str("cannot be decoded"),
         }
     }
 }

@@ -98,7 +98,7 @@ impl Replica {
 fn read(file: &RaftFile, (meta, data): (Meta, Vec<u8>)) -> Result<Applied, FileError> {
     let state = decode(&data).ok_or_else(|| FileError {
         path: file.path().to_owned(),
-        what: format!("snapshot {} cannot be read", meta.snapshot_id),
+        what: format!("snapshot {} cannot be decoded", meta.snapshot_id),
     })?;
     Ok(Applied {
         last: meta.last_log_id,

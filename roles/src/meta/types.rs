@@ -4,9 +4,9 @@ use bytes::Bytes;
 use openraft::{AsyncRuntime, BasicNode, Entry, SnapshotMeta, StoredMembership};
 use rollcall_core::meta::cluster::{ClusterCommand, Outcome};
 #[cfg(not(test))]
-pub(crate) use rollcall_io::raft_runtime::GlommioRuntime as Runtime;
+pub(crate) use rollcall_io::raft_runtime::ExecutorRuntime as Runtime;
 
-/// Glommio's as well, but for simulations: they have a clock of their own.
+/// The same runtime, except in simulations, which have their own clock.
 #[cfg(test)]
 pub(crate) use super::tests::runtime::Runtime;
 

@@ -70,11 +70,14 @@ impl<P: RaftPeers> RaftNode<P> {
             if voters.is_empty() || id == self.me {
                 return Err(Declined::Last);
             }
+            let (name, address) = (self.peers.name_of(NodeId(id)), self.address_of(id));
             let changed = self.raft.change_membership(voters, false).await;
             tracing::info!(
-                node = id,
+                node = format!("{id:016x}"),
+                name,
+                address,
                 is_done = changed.is_ok(),
-                "a meta node is taken out"
+                "removing a meta node from the Raft group"
             );
             changed.map(drop).map_err(|_| Declined::Unknown)
         })
@@ -112,15 +115,18 @@ impl<P: RaftPeers> RaftNode<P> {
         if voters.contains(&id) {
             return Ok(());
         }
+        let (address, replaced) = (node.addr.clone(), self.describe(&replaced));
         let learns = self.raft.add_learner(id, node, true).await;
         learns.map_err(|_| Declined::Unknown)?;
         voters.insert(id);
         let votes = self.raft.change_membership(voters, false).await;
         tracing::info!(
-            node = id,
-            ?replaced,
+            node = format!("{id:016x}"),
+            name = self.peers.name_of(NodeId(id)),
+            address,
+            replaced,
             is_done = votes.is_ok(),
-            "a meta node joins"
+            "adding a meta node to the Raft group"
         );
         votes.map(drop).map_err(|_| Declined::Unknown)
     }
@@ -145,7 +151,7 @@ impl<P: RaftPeers> RaftNode<P> {
             let ended = Runtime::timeout(JOIN_PATIENCE, change).await;
             tracing::info!(
                 is_done = matches!(ended, Ok(Ok(_))),
-                "a change of the voters that was left halfway"
+                "completing an interrupted Raft membership change"
             );
             node.is_changing.set(false);
         });

@@ -34,13 +34,17 @@ impl Nacos {
             Err(misunderstood) => {
                 self.count_refused();
                 let connection = connection.id;
-                tracing::debug!(%connection, reason = %misunderstood, "a Nacos request is refused");
+                tracing::debug!(%connection, reason = %misunderstood, "Nacos request refused");
                 return Answer::from(misunderstood).message("");
             }
         };
         if self.rules.traced.contains(&connection.peer.ip()) {
             let client = &connection.name;
-            tracing::info!(client, asks = %shortened(&asked.request), "a Nacos client is followed");
+            tracing::info!(
+                client,
+                asks = shortened(&asked.request),
+                "request from a traced Nacos client"
+            );
         }
         if let Err(denied) = self.allow_call(connection, &asked) {
             return denied.message(&asked.request_id);
@@ -209,11 +213,11 @@ impl Nacos {
     /// The names of all services of a group that have instances, wherever in the cluster they are kept.
     pub(super) async fn list_services(&self, group: &Service) -> Result<Vec<String>, String> {
         let _seat = Seat::take(&self.lists, limits::NACOS_LISTS_MAX)
-            .ok_or("too many ask for all services at a time; ask again")?;
+            .ok_or("too many concurrent service list requests; retry")?;
         let of = group.data_info_id(&mut self.names.borrow_mut());
         match self.ask_control(Ask::Services(of)).await {
             Some(AskResponse::Services(names)) => Ok(names),
-            _ => Err("not every node tells its services; ask again".to_owned()),
+            _ => Err("service list not available: a node did not respond; retry".to_owned()),
         }
     }
 
@@ -249,7 +253,7 @@ impl Nacos {
         };
         list.and_then(Result::ok).ok_or_else(|| {
             connection.forget_list(&register_id);
-            "nobody here can say yet who serves this; ask again".to_owned()
+            "instance list not available yet; retry".to_owned()
         })
     }
 
@@ -325,7 +329,62 @@ pub(super) fn encode_instance(instance: &Instance) -> Result<(RegisterId, String
 
 /// A request for the log.
 fn shortened(request: &Call) -> String {
-    let text = format!("{request:?}");
+    let name = |it: &Service| {
+        format!(
+            "service={:?} group={:?} namespace={:?}",
+            it.name, it.group, it.namespace
+        )
+    };
+    let text = match request {
+        Call::ServerCheck => "server check".to_owned(),
+        Call::HealthCheck => "health check".to_owned(),
+        Call::Publish {
+            service, instances, ..
+        } => {
+            let instances: Vec<_> = instances.iter().map(Instance::to_string).collect();
+            format!(
+                "set instances {} instances=[{}]",
+                name(service),
+                instances.join(", ")
+            )
+        }
+        Call::Persist {
+            persistent,
+            is_over,
+            ..
+        } => {
+            let action = if *is_over { "deregister" } else { "register" };
+            let (service, instance) = (name(&persistent.service), &persistent.instance);
+            format!("{action} persistent instance {service} instance={instance}")
+        }
+        Call::Subscribe {
+            service,
+            clusters,
+            subscribes,
+        } => {
+            let action = if *subscribes {
+                "subscribe"
+            } else {
+                "unsubscribe"
+            };
+            format!("{action} {} clusters={clusters:?}", name(service))
+        }
+        Call::Query {
+            service,
+            clusters,
+            only_healthy,
+        } => {
+            format!(
+                "query {} clusters={clusters:?} healthyOnly={only_healthy}",
+                name(service)
+            )
+        }
+        Call::Configuration(_) => "configuration request".to_owned(),
+        Call::List { group, page } => format!(
+            "list services group={:?} namespace={:?} pageNo={} pageSize={}",
+            group.group, group.namespace, page.number, page.size
+        ),
+    };
     text.chars().take(TRACED_CHARS).collect()
 }
 
@@ -340,7 +399,7 @@ impl From<Untaken> for String {
     fn from(untaken: Untaken) -> Self {
         match untaken {
             Untaken::Refused(refusal) => refusal.to_string(),
-            Untaken::Over => "the connection is over".to_owned(),
+            Untaken::Over => "the connection is closed".to_owned(),
         }
     }
 }

@@ -83,7 +83,7 @@ impl http::Service for Door {
     fn admit(&self, head: &RequestHead, _: SocketAddr) -> Result<Admitted<()>, Box<Response>> {
         if head.method != Method::GET && is_of_a_browser(&head.headers) {
             self.0.count_refused();
-            let why = "browsers change nothing here".to_owned();
+            let why = "write requests from browsers are not allowed on this API".to_owned();
             let refused = Refused(StatusCode::FORBIDDEN, why);
             let call = Call::of(head.method.as_str(), head.uri.path(), &Form::default());
             return Err(Box::new(call.response(refused.into())));
@@ -215,7 +215,7 @@ impl Nacos {
         let instance = Beat::of_form(&visit.form).ok().map(|beat| beat.instance);
         let who = rights::shown_by(&visit.form);
         if instance.is_some_and(|it| !self.is_left_to(&it, who)) {
-            let why = "another key has registered this address".to_owned();
+            let why = "this address was registered with a different access key".to_owned();
             return Refused(StatusCode::FORBIDDEN, why).into();
         }
         let done = self.try_to_keep(visit, ends).await;
@@ -386,7 +386,10 @@ impl Door {
         let value = match call.method.as_str() {
             "GET" => {
                 if known.is_none() && !has_hosts().await? {
-                    return Err(Refused(StatusCode::NOT_FOUND, "no such service".to_owned()));
+                    return Err(Refused(
+                        StatusCode::NOT_FOUND,
+                        "service not found".to_owned(),
+                    ));
                 }
                 let known = known.unwrap_or_default();
                 let told = json!({
@@ -401,7 +404,7 @@ impl Door {
             }
             "DELETE" if has_hosts().await? => {
                 return Err(bad(
-                    "the service has instances: take them out first".to_owned()
+                    "the service still has instances; deregister them first".to_owned(),
                 ));
             }
             "DELETE" => None,
@@ -450,7 +453,7 @@ impl Door {
 }
 
 fn redirect(status: StatusCode, to: String) -> Response {
-    let mut response = reply::typed(reply::TEXT, format!("ask {to}\n"));
+    let mut response = reply::typed(reply::TEXT, format!("see {to}\n"));
     *response.status_mut() = match HeaderValue::try_from(to) {
         Ok(to) => {
             response.headers_mut().insert(LOCATION, to);
@@ -462,7 +465,7 @@ fn redirect(status: StatusCode, to: String) -> Response {
 }
 
 fn unserved() -> Refused {
-    let why = "not served here: this registry does naming, by /nacos/v1/ns, /nacos/v2/ns and /nacos/v3/client/ns";
+    let why = "unsupported request: Rollcall implements only the Nacos naming API, under /nacos/v1/ns, /nacos/v2/ns and /nacos/v3/client/ns";
     Refused(StatusCode::NOT_FOUND, why.to_owned())
 }
 
@@ -471,6 +474,6 @@ fn instance(form: &Form) -> Result<Instance, Refused> {
 }
 
 fn not_found() -> Refused {
-    let why = "no such instance is kept alive by beats here; what a connection has registered, only that changes";
+    let why = "instance not found; note that an instance registered over gRPC can be changed only on its own connection";
     Refused(StatusCode::NOT_FOUND, why.to_owned())
 }

@@ -92,7 +92,7 @@ impl Nacos {
         self.allow_id(form, Right::Publish, &service)?;
         let key = (service, self.provider_id(provider, rights::shown_by(form)));
         let Some(lease) = self.leases.borrow_mut().remove(&key) else {
-            let why = "no such provider came here by this key, or its time was over";
+            let why = "provider not found: it was not registered on this node with this access key, or its TTL expired";
             return Err(Refused(StatusCode::NOT_FOUND, why.to_owned()));
         };
         self.take_out(&key, &lease.connection).await;

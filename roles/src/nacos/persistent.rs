@@ -104,14 +104,17 @@ impl Nacos {
         let bytes_max = limits::NACOS_PERSISTENT_ONE_BYTES_MAX;
         // A removal has no value, but its id goes into the Raft log all the same.
         if value.as_deref().unwrap_or(id.data_id()).len() > bytes_max {
-            return Err(format!("what is stored may have {bytes_max} bytes"));
+            return Err(format!(
+                "persistent instance or service settings too large: limit is {bytes_max} bytes"
+            ));
         }
-        let _seat = Seat::take(&self.kept.stores, limits::NACOS_STORES_MAX)
-            .ok_or("too many are stored at a time; ask again")?;
+        let _seat = Seat::take(&self.kept.stores, limits::NACOS_STORES_MAX).ok_or(
+            "too many concurrent writes of persistent instances or service settings; retry",
+        )?;
         let ask = Ask::Store(client, id, value);
         match self.ask_control(ask).await {
             Some(AskResponse::Store(stored)) => stored,
-            _ => Err("nobody stores it now; ask again".to_owned()),
+            _ => Err("the node is too busy to store the change; retry".to_owned()),
         }
     }
 
@@ -239,7 +242,7 @@ impl Nacos {
             && looked.note(answers)
         {
             let service = &looked.persistent.service.name;
-            tracing::info!(%address, service, answers, "a persistent instance is another");
+            tracing::info!(%address, service, answers, "health of a persistent instance changed");
             self.show(&looked.shown(), false);
         }
     }
@@ -249,7 +252,7 @@ impl Nacos {
         let Persistent { service, instance } = persistent;
         let connection = match self.keeper() {
             Ok(connection) => connection,
-            Err(reason) => return tracing::warn!(reason, "persistent instances are not shown"),
+            Err(reason) => return tracing::warn!(reason, "cannot publish persistent instances"),
         };
         let service = service.data_info_id(&mut self.names.borrow_mut());
         let (id, text) = (register_id(instance), instance.to_string());
@@ -261,7 +264,7 @@ impl Nacos {
         rt::spawn(async move {
             let shown = nacos.see_to(&connection, &service, (&id, &text), answer);
             if let Err(reason) = shown.await {
-                tracing::warn!(reason, text, "a persistent instance is not shown as it is");
+                tracing::warn!(reason, text, "cannot publish a persistent instance");
             }
         });
     }
@@ -296,7 +299,7 @@ pub(crate) fn check(
 ) -> Result<(), String> {
     let side = Side::Publisher;
     if stored.is_blacklisted(side, client) || stored.is_client_off(side, client, "") {
-        return Err(format!("an operator took {client} off"));
+        return Err(format!("an operator has disabled publishing from {client}"));
     }
     let Some(value) = value else {
         return Ok(());
@@ -311,8 +314,9 @@ pub(crate) fn check(
         count <= limits::NACOS_PERSISTENT_MAX && bytes <= limits::NACOS_PERSISTENT_BYTES_MAX;
     let full = || {
         format!(
-            "{} persistent instances and settings of services are stored already, the most there may be, or they take too much",
-            count - 1
+            "storage for persistent instances and service settings is full: {count} entries of {bytes} bytes in total would exceed the limit of {} entries or {} bytes",
+            limits::NACOS_PERSISTENT_MAX,
+            limits::NACOS_PERSISTENT_BYTES_MAX
         )
     };
     is_room.then_some(()).ok_or_else(full)

@@ -211,11 +211,12 @@ impl Nacos {
         request: &Request,
     ) -> Result<Response, Refused> {
         let path = Path::of(behind);
-        let path = path.ok_or_else(|| no(StatusCode::NOT_FOUND, "no such path"))?;
+        let path =
+            path.ok_or_else(|| no(StatusCode::NOT_FOUND, "unknown path; see /v1/openapi.json"))?;
         let ends = (request.peer, request.local);
         let method = request.head.method.as_str();
         if !path.methods().split(", ").any(|it| it == method) {
-            let why = format!("here can be done: {}", path.methods());
+            let why = format!("method not allowed; use {}", path.methods());
             return Err(no(StatusCode::METHOD_NOT_ALLOWED, &why));
         }
         match (method, path) {
@@ -237,7 +238,12 @@ impl Nacos {
             ("PUT", Path::Provider(name, provider)) => {
                 let service = self.named(&name, form);
                 let value = std::str::from_utf8(&request.body).ok();
-                let value = value.ok_or_else(|| no(StatusCode::BAD_REQUEST, "no text"))?;
+                let value = value.ok_or_else(|| {
+                    no(
+                        StatusCode::BAD_REQUEST,
+                        "the request body is not valid UTF-8",
+                    )
+                })?;
                 let value = if value.is_empty() { &provider } else { value };
                 let ttl = self.lease(service, (&provider, value), form, ends).await?;
                 Ok(reply::json(&json!({"success": true, "ttl": ttl.as_secs()})))
@@ -291,7 +297,7 @@ impl Nacos {
         let first = rt::within(limits::NACOS_LIST_MAX, following.next()).await;
         let mut list = first
             .flatten()
-            .ok_or_else(|| silent("nobody here can say yet who provides this: ask again"))?;
+            .ok_or_else(|| silent("provider list not available yet; retry"))?;
         let known = said(&IF_NONE_MATCH).or(form.value("after"));
         let known = known.unwrap_or_default().trim_matches('"');
         let wait = form.value("wait").and_then(|wait| wait.parse().ok());

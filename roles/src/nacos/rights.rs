@@ -132,8 +132,7 @@ impl Nacos {
         let [name, password] =
             ["username", "password"].map(|it| form.value(it).unwrap_or_default());
         let token = keys.log_in(name, password, Clock::now().wall_ms);
-        let wrong =
-            "unknown user, or another password: the user is an access key, the password its secret";
+        let wrong = "unknown user or wrong password; use an access key name as the user and its secret as the password";
         token.ok_or_else(|| Refused(StatusCode::FORBIDDEN, wrong.to_owned()))
     }
 }

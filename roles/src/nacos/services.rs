@@ -61,8 +61,9 @@ pub(super) fn changed(mut settings: Settings, form: &Form) -> Result<Settings, S
     if let Some(threshold) = form.value("protectThreshold") {
         let number = threshold.parse().ok();
         let number = number.filter(|number| (0.0..=1.0).contains(number));
-        settings.protect_threshold =
-            number.ok_or_else(|| format!("protectThreshold {threshold:?} is none from 0 to 1"))?;
+        settings.protect_threshold = number.ok_or_else(|| {
+            format!("invalid protectThreshold {threshold:?}: expected a number from 0 to 1")
+        })?;
     }
     if let Some(metadata) = form.value("metadata") {
         settings.metadata = metadata_of(metadata)?.into_iter().collect();
@@ -83,7 +84,7 @@ fn check(text: &str) -> Result<Check, String> {
         path: String,
     }
     let checker: Checker =
-        serde_json::from_str(text).map_err(|error| format!("healthChecker: {error}"))?;
+        serde_json::from_str(text).map_err(|error| format!("invalid healthChecker: {error}"))?;
     let is_path =
         checker.path.starts_with('/') && checker.path.bytes().all(|it| it.is_ascii_graphic());
     match checker.r#type.to_ascii_uppercase().as_str() {
@@ -91,11 +92,11 @@ fn check(text: &str) -> Result<Check, String> {
         "NONE" => Ok(Check::None),
         "HTTP" if is_path => Ok(Check::Http { path: checker.path }),
         "HTTP" => Err(format!(
-            "path {:?} of the health checker is none",
+            "invalid healthChecker path {:?}: expected a path that starts with / and has only visible ASCII characters",
             checker.path
         )),
         other => Err(format!(
-            "the health checker can be TCP, HTTP or NONE, not {other}"
+            "unsupported healthChecker type {other:?}: expected TCP, HTTP or NONE"
         )),
     }
 }

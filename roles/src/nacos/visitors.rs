@@ -29,7 +29,7 @@ impl Nacos {
             let of_address = visitors.entry(peer.ip()).or_default();
             if *of_address >= limits::NACOS_VISITORS_PER_ADDRESS_MAX {
                 return Err(format!(
-                    "{} has {of_address} clients here, which is the limit",
+                    "too many HTTP clients from {}: limit is {of_address}",
                     peer.ip()
                 ));
             }

@@ -60,9 +60,9 @@ fn assert_helps(error: &RecoveryError, directory: &TempDir, file: &str, why: &st
     let said = error.to_string();
     for wanted in [
         format!("{}: {why}", journal.join(file).display()),
-        "put it back from a copy".to_owned(),
+        "restore the file from a copy".to_owned(),
         format!("move {} away", journal.display()),
-        "shown only those publishers who are back".to_owned(),
+        "see only publishers that have reconnected".to_owned(),
         format!("`rollcall journal {}`", directory.path().display()),
     ] {
         assert!(said.contains(&wanted), "{wanted:?} is not in {said:?}");
@@ -145,7 +145,7 @@ fn a_lost_or_damaged_word_on_one_of_several_eras_is_refused_with_what_to_do() {
         &missing,
         &directory,
         CURRENT,
-        "missing, though several eras",
+        "missing, and several journal generations",
     );
 
     say(&directory, 3, 1);
@@ -155,7 +155,7 @@ fn a_lost_or_damaged_word_on_one_of_several_eras_is_refused_with_what_to_do() {
         &damaged,
         &directory,
         CURRENT,
-        "damaged, though several eras",
+        "damaged, and several journal generations",
     );
 
     assert_eq!(
@@ -168,13 +168,23 @@ fn a_lost_or_damaged_word_on_one_of_several_eras_is_refused_with_what_to_do() {
 fn where_no_era_is_left_a_damaged_word_on_it_is_refused() {
     let empty = directory(&["3/nothing"]);
     let missing = find(&empty, 1).expect_err("an era was there");
-    assert_helps(&missing, &empty, CURRENT, "missing, and the only era");
+    assert_helps(
+        &missing,
+        &empty,
+        CURRENT,
+        "missing, and the only journal generation",
+    );
 
     let none = directory(&[]);
     say(&none, 3, 1);
     damage(&none);
     let damaged = find(&none, 1).expect_err("an era was there");
-    assert_helps(&damaged, &none, CURRENT, "damaged, and no era");
+    assert_helps(
+        &damaged,
+        &none,
+        CURRENT,
+        "damaged, and no journal generation",
+    );
 }
 
 /// A shard with a service in each of these segments, as a life leaves it that went on in the last.
