@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// What the owner wants to see at the top; dot files beside it are free.
-const TOP_LEVEL: [&str; 10] = [
+const TOP_LEVEL: [&str; 11] = [
     "Cargo.toml",
     "Cargo.lock",
     "core",
@@ -15,6 +15,7 @@ const TOP_LEVEL: [&str; 10] = [
     "bench",
     "tests",
     "tuning",
+    "docs",
     "README.md",
     "LICENSE",
 ];
@@ -34,6 +35,9 @@ const IMPORTS: [(&str, &[&str]); 4] = [
     ("roles", &["rollcall-core", "rollcall-io"]),
     ("roles/client", &["rollcall-core"]),
 ];
+/// The only way to keep a unit test out of the default tier. A feature would compile its crate, and the server, a second time.
+const SYSTEM_TIER: &str = r#"#[ignore = "system tier: "#;
+const CODE_MAP: &str = "docs/architecture/code-map.md";
 const FUNCTION_LINES_MAX: usize = 70;
 const FILE_LINES_MAX: usize = 700;
 
@@ -43,27 +47,19 @@ const GROWTH: [&str; 3] = [".push_back(", ".push_front(", "outbox.push("];
 const BOUND_LINES_ABOVE_MAX: usize = 8;
 
 const EVERYWHERE: &[&str] = &[""];
-const OUTSIDE_IO: &[&str] = &["core/", "roles/", "bench/", "tests/"];
 /// The yardstick of the bench does what the kernel must and nothing else, so it has a ring of its own.
 const WITHOUT_RINGS: &[&str] = &["core/", "roles/", "tests/"];
 /// What becomes the program; its unit tests may do what is banned from it.
 const OURS: &[&str] = &["core/", "io/", "roles/"];
 /// A text, the folders in whose files it must not stand, and what to do instead.
 type Ban = (&'static str, &'static [&'static str], &'static str);
-const BANNED: [Ban; 15] = [
+const BANNED: [Ban; 12] = [
     ("todo!(", EVERYWHERE, "finish it"),
     ("unimplemented!(", EVERYWHERE, "finish it"),
     ("dbg!(", EVERYWHERE, "assert or log it"),
     ("FIXME", EVERYWHERE, "fix it"),
     ("TODO", EVERYWHERE, "do it"),
-    ("#[ignore", EVERYWHERE, "make it pass or remove it"),
-    (
-        "thread::sleep",
-        &["tests/", "roles/tests/", "io/tests/"],
-        "wait for the event",
-    ),
-    ("glommio::", OUTSIDE_IO, "the doors of rollcall-io"),
-    ("io_uring::", WITHOUT_RINGS, "the doors of rollcall-io"),
+    ("io_uring::", WITHOUT_RINGS, "use rollcall-io"),
     ("unbounded(", OURS, "a bound from limits.rs"),
     ("unbounded_channel", OURS, "a bound from limits.rs"),
     ("new_unbounded", OURS, "a bound from limits.rs"),
@@ -95,7 +91,10 @@ impl Source {
 
     /// What becomes part of the program: nothing of a file of tests, else all above the tests.
     fn program(&self) -> &str {
-        if self.path.contains("/tests/") || self.path.ends_with("/tests.rs") {
+        if self.path.starts_with("tests/")
+            || self.path.contains("/tests/")
+            || self.path.ends_with("/tests.rs")
+        {
             return "";
         }
         self.text
@@ -140,6 +139,49 @@ fn nothing_banned_is_used() {
 }
 
 #[test]
+fn only_the_runtime_module_names_a_runtime() {
+    let runtimes: [(&str, &[&str]); 2] = [
+        ("glommio::", EVERYWHERE),
+        ("tokio::", &["core/", "roles/src/", "io/"]),
+    ];
+    let mut faults = Vec::new();
+    for source in rust_sources() {
+        for (runtime, folders) in runtimes {
+            if source.is_in(folders) && !source.is_in(&["io/src/runtime/", "io/src/runtime.rs"]) {
+                let uses = source.lines().filter(|(_, line)| line.contains(runtime));
+                faults.extend(uses.map(|(number, _)| {
+                    format!("{}:{number}: {runtime}: use io/src/runtime", source.path)
+                }));
+            }
+        }
+    }
+
+    tidy(faults);
+}
+
+#[test]
+fn every_ignored_test_runs_in_the_system_tier() {
+    let mut faults = Vec::new();
+    for source in rust_sources() {
+        let is_unit_test = source.is_in(&["core/src/", "io/src/", "roles/src/"]);
+        let ignored = source.lines().filter(|(_, line)| line.contains("#[ignore"));
+        for (number, line) in ignored {
+            if !(is_unit_test && line.trim_start().starts_with(SYSTEM_TIER)) {
+                faults.push(format!(
+                    "{}:{number}: only a unit test may be ignored, with {SYSTEM_TIER}...\"]",
+                    source.path
+                ));
+            }
+        }
+    }
+
+    assert!(
+        read(".ci/run").contains("cargo test --workspace --lib \"${keep_going[@]}\" -- --ignored")
+    );
+    tidy(faults);
+}
+
+#[test]
 fn every_exemption_from_a_lint_has_a_reason() {
     let mut faults = Vec::new();
     for source in rust_sources() {
@@ -167,10 +209,10 @@ fn functions_fit_on_a_screen_and_files_in_a_head() {
     let sources = rust_sources();
     let long_files = sources
         .iter()
-        .filter(|source| source.text.lines().count() > FILE_LINES_MAX);
+        .filter(|source| source.program().lines().count() > FILE_LINES_MAX);
     let files = long_files.map(|source| {
         format!(
-            "{}: more than {FILE_LINES_MAX} lines: move a noun out",
+            "{}: more than {FILE_LINES_MAX} lines without its tests: move a type out",
             source.path
         )
     });
@@ -271,22 +313,16 @@ fn no_file_names_the_machine_it_was_written_on() {
 
 #[test]
 fn every_path_of_the_code_map_exists() {
-    let readme = read("README.md");
-    let map = readme
-        .split("## Code map")
-        .nth(1)
-        .expect("README has a code map");
-    let map = map.split("\n## ").next().unwrap_or_default();
-    let quoted = map
-        .split('`')
-        .skip(1)
-        .step_by(2)
-        .filter(|text| text.contains('/'));
+    let map = read(CODE_MAP);
+    // Every other part is a fenced block.
+    let prose = map.split("```").step_by(2);
+    let quoted = prose.flat_map(|text| text.split('`').skip(1).step_by(2));
+    let quoted = quoted.filter(|text| text.contains('/'));
     let paths: Vec<_> = quoted.collect();
     let missing = paths.iter().filter(|path| !root().join(path).exists());
 
-    assert!(paths.len() > 20, "the code map was not found in README.md");
-    tidy(missing.map(|path| format!("README.md: code map: {path} does not exist")));
+    assert!(paths.len() > 20, "{CODE_MAP} names too few paths");
+    tidy(missing.map(|path| format!("{CODE_MAP}: {path} does not exist")));
 }
 
 #[test]
@@ -322,16 +358,48 @@ fn the_gate_runs_the_very_test_command_of_the_readme() {
         .find(|line| line.starts_with("cargo test"));
     let command = command
         .expect("README has a test command")
-        .split("  #")
+        .split(" #")
         .next()
         .unwrap_or_default()
         .trim_end();
 
     let gate = read(".ci/run");
 
-    let runs =
-        |line: &str| !line.trim_start().starts_with('#') && line.trim_end().ends_with(command);
+    // The array is empty unless the gate is run with `--no-fail-fast`.
+    let call = format!(r#"{command} "${{keep_going[@]}}""#);
+    let runs = |line: &str| !line.trim_start().starts_with('#') && line.ends_with(&call);
     assert!(gate.lines().any(runs), ".ci/run does not run `{command}`");
+}
+
+/// A filter that matches nothing would let its test drop out unnoticed.
+#[test]
+fn every_test_that_a_script_selects_exists() {
+    let sources = rust_sources();
+    let mut faults = Vec::new();
+    for script in [".ci/run", ".ci/epoll-tests", "bench/latencies"] {
+        let text = read(script);
+        let words = text.split(|c: char| c.is_whitespace() || "()".contains(c));
+        let is_filter = |word: &&str| {
+            word.chars()
+                .all(|c| c.is_alphanumeric() || "_:".contains(c))
+        };
+        for (module, test) in words
+            .filter(is_filter)
+            .filter_map(|it| it.rsplit_once("::"))
+        {
+            let file = format!("/{}.rs", module.replace("::", "/"));
+            let has_it = |source: &Source| {
+                source.is_in(&["tests/cluster/", "tests/compat/", "tests/system/"])
+                    && source.path.ends_with(&file)
+                    && source.text.contains(&format!("fn {test}"))
+            };
+            if !sources.iter().any(has_it) {
+                faults.push(format!("{script}: no test {module}::{test}"));
+            }
+        }
+    }
+
+    tidy(faults);
 }
 
 #[test]

@@ -1,13 +1,9 @@
 //! Bytes no client should send: each ends in the error a Java server would answer or in a close, and nobody else notices.
 
-use std::time::Duration;
-
 use rollcall_tests::frame::{Frame, Kind, Layout};
 use rollcall_tests::neighbour::Neighbour;
-use rollcall_tests::{Registration, Rollcall};
+use rollcall_tests::{HANG, Registration, Rollcall};
 
-/// A begun frame has 10 s; the rest is patience.
-const BEGUN_FRAME: Duration = Duration::from_secs(20);
 const SERVER_EXCEPTION: u16 = 2;
 const DESERIALIZE_EXCEPTION: u16 = 0x12;
 
@@ -18,7 +14,7 @@ fn closes(cores: usize, bytes: &[u8]) {
     for _ in 0..10 {
         let mut client = node.client();
         let _ = client.try_send_bytes(bytes);
-        let heard = client.until_closed(BEGUN_FRAME);
+        let heard = client.until_closed(HANG);
         assert!(heard.is_empty(), "{heard:?}");
     }
     neighbour.notices_nothing();
@@ -250,11 +246,13 @@ fn a_client_that_announces_too_much_costs_one_line_and_little_else() {
         let _ = client.try_send_bytes(&announced);
         // It is cut before it has sent all.
         let _ = client.try_send_bytes(&[0; 8 << 20]);
-        client.until_closed(BEGUN_FRAME);
+        client.until_closed(HANG);
     }
     let ticks = node.cpu_ticks() - before;
 
-    let told = node.logged("bad frame, closing; further ones of this address are counted");
+    let told = node.logged(
+        "invalid frame; closing the connection (repeats from this address are counted, not logged)",
+    );
     assert_eq!(told.len(), 1, "{told:?}");
     let line = told[0].to_string();
     assert!(
@@ -262,7 +260,10 @@ fn a_client_that_announces_too_much_costs_one_line_and_little_else() {
         "{line}"
     );
     assert!(line.contains("127.0.0.1:"), "{line}");
-    assert!(node.logged("client cut off").is_empty());
+    assert!(
+        node.logged("client connection closed by the server")
+            .is_empty()
+    );
     assert_eq!(
         node.metric("rollcall_frames_bad_total{reason=\"length\"}"),
         50

@@ -100,7 +100,7 @@ fn a_new_node_gets_its_part_of_the_clients_each_moves_once_and_nobody_is_shown_l
             }
         }
         // A pace, so that the question does not take the cores from whoever should make it true.
-        std::thread::park_timeout(Duration::from_millis(20));
+        std::thread::sleep(Duration::from_millis(20));
     }
 
     let part = at_new(&providers);

@@ -77,7 +77,7 @@ on_one_and_two_cores! {
         assert!(observer.list().zones.is_empty());
         let late = old.register(&service.publish(Some(&["value".into()])));
         let message = late.message.map(|message| message.to_string()).unwrap_or_default();
-        assert!(!late.success && message.contains("taken back at version 2"), "{message}");
+        assert!(!late.success && message.contains("unregistered at version 2"), "{message}");
         publish(&mut new, &Registration::new("gone", "q"), &["another"]);
 
         assert_eq!(observer.list().strings(), ["another"], "an older record revives nothing");

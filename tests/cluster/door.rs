@@ -10,6 +10,8 @@ use rollcall_tests::{Options, RawClient, Registration, Rollcall, eventually};
 use serde_json::Value as Json;
 
 const TOKEN: &str = "a-token-nobody-guesses";
+/// More than a port has places.
+const HELD: usize = 300;
 
 /// A GET with headers of its own.
 fn get_with(server: SocketAddr, path: &str, headers: &str) -> Reply {
@@ -41,7 +43,7 @@ fn cancels(client: &mut RawClient) -> bool {
 
 /// The last line of an operator's change, once there are so many.
 fn change(node: &Rollcall, number: usize) -> Json {
-    let lines = || node.logged("operator's change");
+    let lines = || node.logged("admin change");
     eventually("the change is written down", || lines().len() >= number);
     lines().remove(number - 1)
 }

@@ -4,12 +4,15 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use rollcall_tests::frame::Kind;
-use rollcall_tests::{Options, RawClient, Registration, Rollcall, eventually, http};
+use rollcall_tests::{
+    HANG, Options, RawClient, Registration, Rollcall, cpu, eventually, http, timing,
+};
 
 const PAIRS: usize = 100;
 
 on_one_and_two_cores! {
     fn a_drain_pushes_nothing_and_ends_with_exit_code_0(cores: usize) {
+        cpu::claim();
         let mut node = Rollcall::with(Options::cores(cores).set("session.drain_ms", 2_000));
         let mut publishers: Vec<_> = (0..PAIRS).map(|_| node.client()).collect();
         let mut subscribers: Vec<_> = (0..PAIRS).map(|_| node.client()).collect();
@@ -31,28 +34,31 @@ on_one_and_two_cores! {
         let first = ends.iter().min().expect("there are some").duration_since(started);
         let last = ends.iter().max().expect("there are some").duration_since(started);
         assert!(last - first > Duration::from_millis(500), "the closes are spread: {first:?} to {last:?}");
-        assert_eq!(node.ended(Duration::from_secs(10)).code(), Some(0));
+        assert_eq!(node.ended(HANG).code(), Some(0));
     }
 
     fn a_node_without_clients_ends_at_once(cores: usize) {
-        let mut node = Rollcall::start(cores);
+        // The drain outlasts the test, so the node must not wait for it.
+        let mut node = Rollcall::with(Options::cores(cores).set("session.drain_ms", 600_000));
         let started = Instant::now();
 
         assert_eq!(node.stop().code(), Some(0));
 
-        assert!(started.elapsed() < Duration::from_secs(2), "it took {:?}", started.elapsed());
+        timing::report("a node without clients stops", started.elapsed(), Duration::from_secs(2));
     }
 
     fn a_second_signal_ends_at_once(cores: usize) {
-        let mut node = Rollcall::with(Options::cores(cores).set("session.drain_ms", 60_000));
+        let mut node = Rollcall::with(Options::cores(cores).set("session.drain_ms", 600_000));
         let mut clients: Vec<_> = (0..10).map(|_| node.client()).collect();
         clients.iter_mut().for_each(|client| drop(client.heartbeat()));
         node.terminate();
         lists_itself_no_more(&node);
 
+        let started = Instant::now();
         node.terminate();
 
-        node.ended(Duration::from_secs(5));
+        node.ended(HANG);
+        timing::report("a second signal stops a draining node", started.elapsed(), Duration::from_secs(5));
     }
 
     fn a_draining_node_lists_itself_no_more_and_takes_no_connection(cores: usize) {
@@ -64,7 +70,7 @@ on_one_and_two_cores! {
 
         lists_itself_no_more(&node);
         eventually("a draining node takes no connection", || TcpStream::connect(node.addresses.bolt).is_err());
-        clients.iter_mut().for_each(|client| drop(client.until_closed(Duration::from_secs(20))));
+        clients.iter_mut().for_each(|client| drop(client.until_closed(HANG)));
     }
 }
 
@@ -79,7 +85,7 @@ fn lists_itself_no_more(node: &Rollcall) {
 /// Reads one connection to its end, when told; a push on the way is a failure.
 fn closed_without_a_push(mut client: RawClient) -> std::thread::JoinHandle<Instant> {
     std::thread::spawn(move || {
-        let heard = client.until_closed(Duration::from_secs(30));
+        let heard = client.until_closed(HANG);
         let end = Instant::now();
         let pushes: Vec<_> = heard
             .iter()

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
 use rollcall_tests::http::{self, get, post};
-use rollcall_tests::{Registration, Rollcall, eventually};
+use rollcall_tests::{Registration, Rollcall, cpu, eventually};
 
 fn bolt_of(node: &Rollcall) -> String {
     node.addresses.bolt.to_string()
@@ -166,6 +166,7 @@ on_one_and_two_cores! {
     }
 
     fn whoever_lists_everything_gets_all_of_it_while_others_are_pushed_to(cores: usize) {
+        cpu::claim();
         const SERVICES: usize = 150;
         const PUBLISHERS: usize = 600;
         let node = Rollcall::start(cores);

@@ -1,9 +1,7 @@
 //! Silence: who may be silent for how long, and who is gone.
 
-use std::time::Duration;
-
 use rollcall_tests::heartbeats::Heartbeats;
-use rollcall_tests::{Options, Registration, Rollcall};
+use rollcall_tests::{HANG, Options, Registration, Rollcall};
 
 on_one_and_two_cores! {
     fn a_silent_connection_is_closed_and_what_it_owned_goes(cores: usize) {
@@ -16,7 +14,7 @@ on_one_and_two_cores! {
         lively.list_of(&["value"]);
 
         let heartbeats = Heartbeats::of(&lively);
-        silent.until_closed(Duration::from_secs(10));
+        silent.until_closed(HANG);
 
         assert!(lively.list().zones.is_empty());
         heartbeats.end();

@@ -11,10 +11,10 @@ use rollcall_core::data::journal::manifest::{Current, Manifest};
 use rollcall_core::data::journal::record::Record;
 use rollcall_core::data::journal::segment::{BLOCK_BYTES, Expected, Scanned, Scanner, Tail};
 use rollcall_tests::journal::{by_clock, write_journal};
-use rollcall_tests::{Options, Random, Rollcall, Text};
+use rollcall_tests::{Options, Random, Rollcall, Text, cpu};
 
-const DAMAGED: &str = "journal damaged, what is sound is kept";
-const TORN: &str = "journal ends in the middle of a write, the rest is cut";
+const DAMAGED: &str = "journal damaged; keeping the intact records";
+const TORN: &str = "journal ends with an incomplete write; truncating it";
 const HOUR_MS: u64 = 3_600_000;
 /// What the journal may take beyond three times what it holds.
 const DISK_SLACK_BYTES: u64 = 64 << 20;
@@ -169,6 +169,7 @@ on_one_and_two_cores! {
     }
 
     fn damage_and_a_torn_tail_cost_their_block_and_are_told(cores: usize) {
+        cpu::claim();
         let mut node = Rollcall::start(cores);
         let services = services(4_000);
         let value = "x".repeat(300);
@@ -277,7 +278,7 @@ on_one_and_two_cores! {
 
         node.restart();
 
-        assert_eq!(node.logged("every segment that is there is read").len(), 1);
+        assert_eq!(node.logged("cannot read the journal manifest; replaying all segments found").len(), 1);
         assert_eq!(node.metric("rollcall_journal_damages_total"), 1);
         assert_eq!(node.metric("rollcall_journal_gaps"), 1);
         assert_eq!(node.metric("rollcall_operators_lost"), 1);
@@ -315,6 +316,7 @@ on_one_and_two_cores! {
     }
 
     fn a_crash_while_the_log_is_replaced_by_a_snapshot_costs_nobody(cores: usize) {
+        cpu::claim();
         let seed = Random::seed();
         println!("ROLLCALL_CRASH_SEED={seed}");
         let mut random = Random::new(seed);

@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 use rollcall_tests::frame::Frame;
 use rollcall_tests::hessian::Value;
 use rollcall_tests::messages::Registered;
-use rollcall_tests::{Options, RawClient, Registration, Rollcall, Text, eventually};
+use rollcall_tests::{
+    HANG, Options, RawClient, Registration, Rollcall, Text, cpu, eventually, timing,
+};
 
 const CONNECTIONS: usize = 64;
 const BURST: usize = 1_000;
@@ -40,6 +42,7 @@ fn burst(mut client: RawClient, place: usize) -> Duration {
 
 on_one_and_two_cores! {
     fn a_burst_of_registrations_is_answered_within_a_second_and_none_is_refused(cores: usize) {
+        cpu::claim();
         let node = Rollcall::start(cores);
         let clients: Vec<_> = (0..CONNECTIONS).map(|_| node.client()).collect();
 
@@ -47,9 +50,9 @@ on_one_and_two_cores! {
         let times: Vec<_> = bursts.into_iter().map(|burst| burst.join().expect("none was refused")).collect();
 
         let worst = times.into_iter().max().expect("there are some");
-        println!("{CONNECTIONS} bursts of {BURST} on {cores} cores: the last answer after {worst:?}");
-        // An unoptimised server that shares its cores with its clients and other tests promises no time.
-        assert!(cfg!(debug_assertions) || worst < Duration::from_secs(1), "{worst:?}");
+        // The promise is for an optimized server.
+        let limit = if cfg!(debug_assertions) { HANG } else { Duration::from_secs(1) };
+        timing::report(&format!("{CONNECTIONS} bursts of {BURST} are answered, {cores} cores"), worst, limit);
     }
 
     fn a_storm_of_changes_ends_with_the_newest_at_every_subscriber(cores: usize) {
@@ -92,7 +95,7 @@ on_one_and_two_cores! {
         clients.iter_mut().for_each(|client| drop(client.heartbeat()));
 
         match RawClient::try_connect(node.addresses.bolt) {
-            Ok(mut fifth) => assert!(fifth.until_closed(Duration::from_secs(5)).is_empty()),
+            Ok(mut fifth) => assert!(fifth.until_closed(HANG).is_empty()),
             Err(error) => assert_eq!(error.kind(), ErrorKind::ConnectionReset),
         }
 

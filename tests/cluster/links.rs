@@ -153,7 +153,7 @@ fn strangers_are_refused_counted_and_told_of_and_the_links_of_the_others_stay() 
     assert_eq!(refused(node, "us", "rubbish"), 2);
     for why in [
         "cluster \\\"test\\\"",
-        "its secret is not ours",
+        "the cluster secrets differ",
         "frame of",
         "did not say who it is",
     ] {
@@ -161,8 +161,8 @@ fn strangers_are_refused_counted_and_told_of_and_the_links_of_the_others_stay() 
     }
     eventually("both strangers know why", || {
         let on = "no link, dialling on";
-        says(&other_name, on, "it belongs to another cluster")
-            && says(&other_secret, on, "its secret is not ours")
+        says(&other_name, on, "the peer belongs to another cluster")
+            && says(&other_secret, on, "the cluster secrets differ")
     });
     assert!(refused(&other_secret, "peer", "secret") >= 1);
     all_know_each_other(&nodes);

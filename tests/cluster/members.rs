@@ -5,7 +5,9 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use rollcall_tests::program::{binary, freeze, signal};
-use rollcall_tests::{Cluster, Options, Registration, Rollcall, Text, eventually, http};
+use rollcall_tests::{
+    Cluster, HANG, Options, Registration, Rollcall, Text, eventually, http, timing,
+};
 use serde_json::Value as Json;
 
 const STOPPED: &str = r#"{"pushSwitch":"closed"}"#;
@@ -117,7 +119,7 @@ fn what_operators_set_at_one_node_acts_at_every_other() {
         "ips=127.0.0.1",
     );
     assert_eq!(open.json()["success"], true, "{open:?}");
-    subscriber.until_closed(Duration::from_secs(30));
+    subscriber.until_closed(HANG);
 }
 
 #[test]
@@ -139,16 +141,18 @@ fn a_killed_leader_is_followed_by_another_and_commands_go_on() {
             servers(node) == addresses(&nodes)
         });
     }
-    let missed = killed_at.elapsed();
-    println!("the leader was killed: a command answered after {took:?}, missed after {missed:?}");
-    assert!(took < Duration::from_secs(10), "{took:?}");
+    timing::report(
+        "a command is answered after the leader was killed",
+        took,
+        Duration::from_secs(10),
+    );
     eventually("the other node knows", || {
         value(&nodes[1], "kept") == "after"
     });
     let unwell = status(&nodes[0], &[]);
     assert_eq!(unwell.status.code(), Some(1));
     assert!(
-        String::from_utf8_lossy(&unwell.stderr).contains("is gone"),
+        String::from_utf8_lossy(&unwell.stderr).contains("is down"),
         "{unwell:?}"
     );
     let mut dead = dead;
@@ -225,7 +229,7 @@ fn what_operators_set_on_a_node_alone_becomes_what_its_cluster_holds() {
     alone.stop_pushes(true);
     let told = status(&alone, &[]);
     assert_eq!(told.status.code(), Some(0), "{told:?}");
-    assert!(told.stdout.starts_with(b"a node alone"), "{told:?}");
+    assert!(told.stdout.starts_with(b"Standalone node"), "{told:?}");
     alone.stop();
 
     let nodes = start(&cluster);

@@ -1,12 +1,13 @@
-//! Nacos clients at work, among themselves and on one list with those of SOFARegistry.
+//! The Nacos HTTP APIs and the gRPC port, with raw clients.
 
 mod operators;
 
 use std::cell::Cell;
-use std::net::TcpListener;
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-use rollcall_tests::{Cluster, Options, Rollcall, eventually, http};
+use rollcall_tests::{Cluster, Options, PATIENCE, Rollcall, eventually, http};
 use serde_json::json;
 
 /// How a beat is answered.
@@ -152,7 +153,7 @@ impl Anyone {
                         if client.ask("PUT", "/beat", port).json()["code"] == UNKNOWN {
                             assert_eq!(client.ask("POST", "", port).body, "ok");
                         }
-                        std::thread::park_timeout(Duration::from_millis(300));
+                        std::thread::sleep(Duration::from_millis(300));
                     }
                 });
             }
@@ -161,7 +162,7 @@ impl Anyone {
                 let hosts = list["hosts"].as_array().expect("a list");
                 assert_eq!(hosts.len(), PORTS.len(), "{:?}: {list}", began.elapsed());
                 assert!(hosts.iter().all(|host| host["healthy"] == true), "{list}");
-                std::thread::park_timeout(Duration::from_millis(25));
+                std::thread::sleep(Duration::from_millis(25));
             }
         });
     }
@@ -232,4 +233,21 @@ fn a_web_page_registers_nobody() {
 
     assert_eq!((reply.status, &reply.json()["code"]), (403, &json!(DENIED)));
     assert_eq!(node.metric("rollcall_nacos_requests_refused_total"), 1);
+}
+
+#[test]
+fn the_grpc_port_answers_the_http2_preface_with_its_settings() {
+    const SETTINGS: u8 = 4;
+    let node = node(1);
+    let mut address = node.nacos();
+    address.set_port(address.port() + 1_000);
+    let mut client = TcpStream::connect(address).expect("it listens");
+    client.set_read_timeout(Some(PATIENCE)).expect("a socket");
+
+    let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+    client.write_all(preface).expect("it reads");
+
+    let mut header = [0; 9];
+    client.read_exact(&mut header).expect("a frame");
+    assert_eq!(header[3], SETTINGS, "{header:?}");
 }

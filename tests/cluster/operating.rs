@@ -24,7 +24,7 @@ fn tell(node: &Rollcall, words: &str) -> Result<String, String> {
             return Ok(text(told.stdout));
         }
         let why = text(told.stderr);
-        if !why.contains("no meta node leads") || Instant::now() > deadline {
+        if !why.contains("no Raft leader") || Instant::now() > deadline {
             return Err(why);
         }
     }
@@ -55,7 +55,7 @@ fn a_drained_node_can_be_stopped_for_good_and_nobody_notices() {
     let told = tell(&nodes[0], "drain n2").expect("others can keep it");
 
     assert!(
-        told.ends_with("n2 keeps nothing any more: it can be stopped for good\n"),
+        told.ends_with("n2 is drained and can be stopped permanently\n"),
         "{told}"
     );
     assert_eq!(held(&nodes[1], "n2"), (0, 0));
@@ -77,7 +77,7 @@ fn a_drained_node_can_be_stopped_for_good_and_nobody_notices() {
     tell(&nodes[0], "drain n1").expect("one is left that can keep it");
     let refused = tell(&nodes[0], "drain n0").expect_err("nobody is left");
     assert!(
-        refused.contains("no other node could keep what this one has"),
+        refused.contains("no other node can take its slots"),
         "{refused}"
     );
 
@@ -145,7 +145,7 @@ fn a_change_is_followed_from_the_client_that_publishes_to_the_one_that_is_pushed
         line["step"] == "acknowledged" && line["version"].as_i64() == Some(version)
     };
     eventually("the push is acknowledged", || {
-        nodes[1].logged("followed").iter().any(acknowledged)
+        nodes[1].logged("change traced").iter().any(acknowledged)
     });
 
     let mut steps = Vec::new();
@@ -154,7 +154,7 @@ fn a_change_is_followed_from_the_client_that_publishes_to_the_one_that_is_pushed
         (&nodes[2], &["claimed", "changed"]),
         (&nodes[1], &["noticed", "pushed", "acknowledged"]),
     ] {
-        let told = node.logged("followed");
+        let told = node.logged("change traced");
         for step in expected {
             let line = told.iter().rfind(|line| line["step"] == *step);
             let line = line.unwrap_or_else(|| panic!("no {step} in {told:?}"));
@@ -229,7 +229,10 @@ fn a_cluster_goes_on_from_one_meta_node_when_the_others_are_lost_for_good() {
     let mut watching = subscribers(&nodes[..1]);
     all_see(&mut watching, &["here"]);
     let refused = tell(&nodes[0], "meta recover --yes").expect_err("nothing is lost");
-    assert!(refused.contains("most meta nodes are there"), "{refused}");
+    assert!(
+        refused.contains("the meta nodes have a majority"),
+        "{refused}"
+    );
     nodes.drain(1..).for_each(|mut lost| lost.kill());
     eventually("nobody leads", || {
         let told = http::get(nodes[0].addresses.session, "/api/cluster").json();
@@ -274,10 +277,7 @@ fn what_operators_have_set_is_put_back_elsewhere() {
 
     let told = tell(&other, &format!("restore {}", file.display()));
 
-    assert_eq!(
-        told.expect("it is a backup"),
-        "3 settings are as they were\n"
-    );
+    assert_eq!(told.expect("it is a backup"), "Restored 3 settings\n");
     assert_eq!(shown(&other), shown(&one));
     assert_eq!(shown(&one)["values"].as_array().map(Vec::len), Some(2));
     std::fs::write(&file, "{\"values\":[{}]}").expect("a folder of ours");

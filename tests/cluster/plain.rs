@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use rollcall_tests::events::Stream;
 use rollcall_tests::program::{binary, signal};
-use rollcall_tests::{Cluster, Options, Rollcall, eventually, http};
+use rollcall_tests::{Cluster, Options, Registration, Rollcall, cpu, eventually, http};
 
 const SHOP: &str = "/v1/services/shop";
 
@@ -15,6 +15,24 @@ fn put(node: SocketAddr, provider: &str, more: &str) -> http::Reply {
 }
 
 on_one_and_two_cores! {
+    fn http_clients_and_raw_bolt_clients_see_each_other(cores: usize) {
+        let node = Rollcall::with(Options::cores(cores).with_nacos());
+        let mut bolt = node.client();
+        bolt.register_well(&Registration::new("shop", "s").subscribe("dataCenter"));
+        let mut stream = Stream::of(node.addresses.session, SHOP);
+        assert_eq!(stream.next(), [""; 0]);
+
+        assert_eq!(put(node.nacos(), "10.0.0.1:80", "ttl=600").status, 200);
+
+        bolt.list_of(&["10.0.0.1:80"]);
+        assert_eq!(stream.next(), ["10.0.0.1:80"]);
+        bolt.register_well(&Registration::new("shop", "p").publish(Some(&["10.0.0.2:80".into()])));
+        assert_eq!(stream.next(), ["10.0.0.1:80", "10.0.0.2:80"]);
+        let gone = http::request(node.nacos(), "DELETE", &format!("{SHOP}/10.0.0.1:80"), None);
+        assert_eq!(gone.status, 200);
+        bolt.list_of(&["10.0.0.2:80"]);
+    }
+
     fn who_says_no_more_that_it_lives_is_gone_when_its_time_is_over(cores: usize) {
         let node = Rollcall::with(Options::cores(cores).with_nacos());
         let mut stream = Stream::of(node.nacos(), SHOP);
@@ -64,7 +82,7 @@ fn a_shell_provides_a_service_for_as_long_as_its_command_runs_and_sees_who_does(
     };
     let who_does = tables(&["show", "shop"]);
     assert!(
-        who_does.contains("publishes") && who_does.contains("10.0.0.1:80"),
+        who_does.contains("publisher") && who_does.contains("10.0.0.1:80"),
         "{who_does}"
     );
     assert!(tables(&["clients"]).lines().count() > 1);
@@ -120,6 +138,7 @@ fn commands_of_a_shell_outlast_a_restart_of_their_node() {
 
 #[test]
 fn a_demonstration_shows_who_comes_and_ends_when_it_is_told_to() {
+    cpu::claim();
     // The usual ports, at addresses of this test alone.
     let [low, high, ..] = std::process::id().to_le_bytes();
     let at = format!("127.{}.{low}.1", 100 + high % 100);
@@ -129,7 +148,7 @@ fn a_demonstration_shows_who_comes_and_ends_when_it_is_told_to() {
     let said = BufReader::new(demo.stdout.take().expect("piped"));
     let mut said = said.lines().map(|line| line.expect("text"));
 
-    let seen = said.find(|line| line.contains("consumers see"));
+    let seen = said.find(|line| line.contains("subscribers receive"));
     assert!(seen.is_some_and(|line| line.contains("+ 127.0.0.1:")));
 
     signal(demo.id(), "INT");

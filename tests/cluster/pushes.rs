@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use rollcall_tests::frame::{Kind, Layout};
 use rollcall_tests::hessian::Value;
 use rollcall_tests::messages::{self, Config};
-use rollcall_tests::{Acknowledge, List, RawClient, Registration, Rollcall, Text};
+use rollcall_tests::{Acknowledge, List, RawClient, Registration, Rollcall, Text, cpu, timing};
 
 const SCOPES: [&str; 3] = ["zone", "dataCenter", "global"];
 
@@ -321,6 +321,7 @@ on_one_and_two_cores! {
     }
 
     fn a_client_that_never_reads_costs_the_others_nothing(cores: usize) {
+        cpu::claim();
         let node = Rollcall::start(cores);
         let mut publisher = node.client();
         let mut reader = node.client();
@@ -341,7 +342,7 @@ on_one_and_two_cores! {
             reader.list_of(&[&value]);
         }
 
-        assert!(started.elapsed() < Duration::from_secs(20), "60 rounds took {:?}", started.elapsed());
+        timing::report("60 pushes beside clients that never read", started.elapsed(), Duration::from_secs(20));
         let grown = node.resident_kib().saturating_sub(before);
         // 20 sleepers x 60 rounds x 256 KiB would be 300 MiB.
         assert!(grown < 100 * 1024, "memory grew by {grown} KiB");

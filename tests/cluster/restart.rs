@@ -120,8 +120,8 @@ on_one_and_two_cores! {
         turn(&node, "clientOff", "pay");
 
         observe(&node).list_of(&["shop"]);
-        eventually("the change is written down", || !node.logged("operator's change").is_empty());
-        let line = node.logged("operator's change").remove(0);
+        eventually("the change is written down", || !node.logged("admin change").is_empty());
+        let line = node.logged("admin change").remove(0);
         assert_eq!((&line["met"], &line["asked"]), (&1.into(), &"ips=127.0.0.1&app=pay".into()), "{line}");
 
         node.kill();
@@ -246,7 +246,8 @@ fn lists_are_whole_on_whatever_number_of_cores_comes_next() {
         assert_whole(&held, services.len(), &versions(&lists));
     }
     assert_eq!(
-        node.logged("journal damaged, what is sound is kept").len(),
+        node.logged("journal damaged; keeping the intact records")
+            .len(),
         0
     );
     drop(publishers);

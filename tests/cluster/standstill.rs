@@ -15,9 +15,7 @@ fn pause(node: &Rollcall, meanwhile: impl FnOnce()) {
     freeze(node.pid());
     let over = Instant::now() + PAUSE;
     meanwhile();
-    while Instant::now() < over {
-        std::thread::park_timeout(over - Instant::now());
-    }
+    std::thread::sleep(over.saturating_duration_since(Instant::now()));
     signal(node.pid(), "CONT");
 }
 
@@ -63,7 +61,7 @@ on_one_and_two_cores! {
             assert!(all.iter().all(|living| listed.contains(living)), "{list:?}");
             listed.len() == all.len()
         });
-        let told = "this core stood still: what queued up is heard before anybody's end is taken, silence counts anew";
+        let told = "event loop stalled; draining pending input and resetting idle timers";
         eventually("every core says so", || node.logged(told).len() == cores);
         assert!(node.metric("rollcall_standstills_total") >= 1);
         assert!(node.metric("rollcall_standstill_milliseconds_total") >= 4_000);

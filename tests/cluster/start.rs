@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rollcall_tests::program::{Addresses, Options, binary, signal};
-use rollcall_tests::{Rollcall, eventually};
+use rollcall_tests::{Rollcall, eventually, seccomp, timing};
 
 const USAGE: i32 = 64;
 const UNAVAILABLE: i32 = 69;
@@ -85,12 +85,12 @@ on_one_and_two_cores! {
         binary();
         let started = Instant::now();
 
-        let _node = Rollcall::start(cores);
+        let node = Rollcall::start(cores);
 
         let took = started.elapsed();
-        println!("{cores} cores: ready after {took:?}");
+        node.client().heartbeat();
         // The promise is 100 ms on a quiet machine.
-        assert!(took < Duration::from_secs(3), "{took:?}");
+        timing::report(&format!("a node is ready, {cores} cores"), took, Duration::from_secs(3));
     }
 }
 
@@ -146,7 +146,7 @@ fn a_hangup_reads_the_filter_of_the_log_again_and_stops_nothing() {
     std::fs::write(&file, "[log]\nfilter = \"debug\"\n").expect("a folder of ours");
     signal(node.pid(), "HUP");
     eventually("the filter is read", || {
-        !node.logged("the log's settings were read again").is_empty()
+        !node.logged("log settings reloaded").is_empty()
     });
     let mut late = node.client();
     late.heartbeat();
@@ -157,7 +157,7 @@ fn a_hangup_reads_the_filter_of_the_log_again_and_stops_nothing() {
     std::fs::write(&file, "[log]\nfilter = \"loud\"\n").expect("a folder of ours");
     signal(node.pid(), "HUP");
     eventually("the fault is told", || {
-        let told = "the log's settings stay: the configuration cannot be read";
+        let told = "cannot reload the configuration; keeping the current log settings";
         !node.logged(told).is_empty()
     });
     client.heartbeat();
@@ -182,4 +182,27 @@ fn a_service_manager_is_asked_to_wait_and_then_told() {
         waits.is_some_and(|at| at < said.find("READY=1").expect("just found")),
         "{said}"
     );
+}
+
+/// Only where io_uring is demanded: otherwise the node falls back to epoll.
+#[test]
+fn a_filter_that_forbids_io_uring_is_one_line_and_exit_code_69() {
+    let data_dir = tempfile::tempdir().expect("a temporary folder");
+    for (errno, why) in [
+        (seccomp::EPERM, "seccomp profile"),
+        (seccomp::ENOSYS, "io_uring is not available"),
+    ] {
+        let options = Options::cores(1).set("node.runtime", "io_uring");
+        let mut node = options.command(&Addresses::free(), data_dir.path());
+
+        // A filter stays with its thread.
+        let filtered = std::thread::spawn(move || {
+            seccomp::refuse(&seccomp::IO_URING_CALLS, errno);
+            outcome(&mut node)
+        });
+
+        let (code, said) = filtered.join().expect("the node ran");
+        assert_eq!(code, Some(UNAVAILABLE), "{said}");
+        assert!(one_line(&said).contains(why), "{said}");
+    }
 }

@@ -1,6 +1,6 @@
 //! Strangers at every port of a node that lets in whom it knows: with no certificate, with wrong ones, and with bits turned on their way.
 //!
-//! `ROLLCALL_STRANGERS=10000 cargo test --test cluster strangers` has so many come to each port.
+//! `ROLLCALL_STRANGERS=10000 cargo test --workspace --test cluster strangers` has so many come to each port.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
@@ -16,7 +16,7 @@ use rollcall_core::link::{
 use rollcall_core::names::NodeId;
 use rollcall_tests::frame::Frame;
 use rollcall_tests::program::{free_port, signal};
-use rollcall_tests::{Certificates, Options, Rollcall};
+use rollcall_tests::{Certificates, Options, Rollcall, cpu};
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -236,6 +236,7 @@ fn strangers(certificates: &Certificates, authority: &str) -> Vec<Face> {
 
 #[test]
 fn nobody_is_heard_without_a_certificate_that_counts() {
+    cpu::claim();
     let certificates = Certificates::new();
     let links = free_port(Ipv4Addr::new(127, 0, 0, 2));
     let options = Options::cores(1).with_nacos();

@@ -1,8 +1,20 @@
 //! Strings arrive as they were sent, whatever they are.
 
+use rollcall_tests::text::hard_strings;
 use rollcall_tests::{Registration, Rollcall};
 
 on_one_and_two_cores! {
+    fn strings_of_any_utf_16_reach_a_raw_client_unchanged(cores: usize) {
+        let node = Rollcall::start(cores);
+        let (mut publisher, mut subscriber) = (node.client(), node.client());
+        publisher.register_well(&Registration::new("hard", "p").publish(Some(&hard_strings())));
+
+        subscriber.register_well(&Registration::new("hard", "s").subscribe("zone"));
+
+        let list = subscriber.list_until(|list| !list.zones.is_empty());
+        assert_eq!(list.zones["DEFAULT_ZONE"], hard_strings());
+    }
+
     fn the_bytes_of_a_string_are_those_that_were_sent(cores: usize) {
         let node = Rollcall::start(cores);
         let mut publisher = node.client();

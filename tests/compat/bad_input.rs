@@ -1,13 +1,8 @@
 //! The deadline for an incomplete frame, in real time.
 
-use std::time::Duration;
-
-use rollcall_tests::Rollcall;
 use rollcall_tests::frame::Frame;
 use rollcall_tests::neighbour::Neighbour;
-
-/// A begun frame has 10 s; the rest is patience.
-const BEGUN_FRAME: Duration = Duration::from_secs(20);
+use rollcall_tests::{HANG, Rollcall};
 
 on_one_and_two_cores! {
     fn half_a_frame_for_ever_is_closed(cores: usize) {
@@ -21,7 +16,7 @@ on_one_and_two_cores! {
             client
         }).collect();
 
-        clients.iter_mut().for_each(|client| assert!(client.until_closed(BEGUN_FRAME).is_empty()));
+        clients.iter_mut().for_each(|client| assert!(client.until_closed(HANG).is_empty()));
 
         neighbour.notices_nothing();
     }

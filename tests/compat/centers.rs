@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rollcall_tests::{Client, ONE_OF_EACH, Options, RawClient, Registration, Rollcall, http};
+use rollcall_tests::{Client, ONE_OF_EACH, Options, RawClient, Registration, Rollcall, cpu, http};
 
 const SERVICE: &str = "everywhere";
 /// Published clients ask every 30 s whose lists they may show.
@@ -43,6 +43,7 @@ fn published_clients_show_all_centers_together_and_go_on_to_do_so() {
     }
 
     // By then all of them know which centers they may show.
+    cpu::release();
     let meanwhile = clients[0].lists_during("all", SEGMENTS_ASKED_EVERY);
     assert!(meanwhile.iter().all(|seen| seen.strings().len() == 2));
     let _more = publish(&west, "more in west");

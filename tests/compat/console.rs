@@ -19,16 +19,16 @@ fn a_browser_shows_who_comes_and_goes_and_changes_something_only_with_the_secret
 
     for (path, text) in [
         ("", "Connections"),
-        ("/services", "Nobody publishes"),
-        ("/connections", "No such client"),
-        ("/operators", "Changes are pushed"),
+        ("/services", "No services are registered"),
+        ("/connections", "No matching connections"),
+        ("/operators", "Push changes to subscribers"),
     ] {
         browser.open(&at(path));
         browser.see("main", text);
     }
 
     browser.open(&at(&format!("/service?id={SHOP}")));
-    browser.see("main", "Nobody.");
+    browser.see("main", "None.");
     let mut provider = Client::of(Published::Node, &node);
     provider.publish("serves", "com.example.Shop", &["10.0.0.1:80".into()]);
     browser.see("#live code", "10.0.0.1:80");
@@ -38,25 +38,25 @@ fn a_browser_shows_who_comes_and_goes_and_changes_something_only_with_the_secret
     assert_eq!(browser.count("#live code", "10.0.0.1:80"), 0);
 
     browser.open(&at("/clients/off?ips=10.0.0.7"));
-    browser.see("main", "Sign in to change something");
-    assert_eq!(browser.count("button", "Take them off"), 0);
+    browser.see("main", "Sign in to make changes");
+    assert_eq!(browser.count("button", "Disable clients"), 0);
     assert_eq!(browser.faults(), [""; 0]);
     browser.click("Sign in");
     browser.fill("Secret", "another-horse-battery");
     browser.click("Sign in");
-    browser.see("[role=alert]", "that secret is wrong");
+    browser.see("[role=alert]", "invalid token or access key");
     // A browser complains of such an answer, too.
     assert!(browser.faults().iter().all(|fault| fault.contains("401")));
 
     browser.fill("Secret", TOKEN);
     browser.click("Sign in");
-    browser.see("button", "Take them off");
+    browser.see("button", "Disable clients");
     assert!(!is_off(), "it only asks");
-    browser.click("Take them off");
+    browser.click("Disable clients");
     browser.see("[role=status]", "Done.");
     assert!(is_off());
-    browser.click("Take on…");
-    browser.click("Take them on");
+    browser.click("Enable…");
+    browser.click("Enable clients");
     browser.see("main", "/console/clients/on");
     assert!(!is_off());
     browser.click("Sign out");

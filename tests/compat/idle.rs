@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rollcall_tests::heartbeats::Heartbeats;
-use rollcall_tests::{Client, ONE_OF_EACH, Options, Published, Registration, Rollcall};
+use rollcall_tests::{Client, ONE_OF_EACH, Options, Published, Registration, Rollcall, cpu};
 
 /// Longer than the idle close of 90 s, and than three rounds of the clients' periodic traffic.
 const IDLE: Duration = Duration::from_secs(100);
@@ -26,6 +26,7 @@ fn an_idle_publisher_stays() {
     observer.lists_until_strings("list", &all);
     let connections = node.addresses.connections("").len();
 
+    cpu::release();
     let meanwhile = observer.lists_during("list", IDLE);
 
     // After 30 s the client learns which segments there are and calls its observers again, with what they know.
@@ -47,6 +48,7 @@ fn an_idle_publisher_stays() {
 
 on_one_and_two_cores! {
     fn a_frozen_publisher_leaves_with_the_idle_close(cores: usize) {
+        cpu::claim();
         let node = Rollcall::with(Options::cores(cores).set("session.idle_close_ms", 3_000));
         let mut observer = node.client();
         observer.register_well(&Registration::new("frozen", "s").subscribe("zone"));

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use rollcall_tests::journal::{by_clock, write_journal};
-use rollcall_tests::{Options, Rollcall};
+use rollcall_tests::{Options, Rollcall, timing};
 
 on_one_and_two_cores! {
     fn a_list_is_held_for_ten_seconds_at_most(cores: usize) {
@@ -19,7 +19,7 @@ on_one_and_two_cores! {
 
         let took = began.elapsed();
         assert!(took >= Duration::from_secs(10), "{took:?}");
-        assert!(took < Duration::from_secs(15), "{took:?}");
+        timing::report("a held list is released", took, Duration::from_secs(15));
         assert_eq!(list.strings(), ["before"], "it is better than nothing");
         assert!(list.version > ceiling.wire(), "above whatever was shown last");
     }

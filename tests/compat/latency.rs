@@ -1,10 +1,12 @@
-//! How long a change takes through real clients. The figure is printed; the bound only catches a wait that somebody built in.
+//! How long a change takes through real clients. Every change must arrive; `bench/latencies` enforces the limit on the median.
 
-use rollcall_tests::{Client, Published, Rollcall};
+use std::time::Duration;
+
+use rollcall_tests::{Client, Published, Rollcall, timing};
 
 const ROUNDS: usize = 50;
-/// The promise is a median under 5 ms on a quiet machine; tests run on busy ones.
-const MEDIAN_MAX_MS: f64 = 100.0;
+/// The promise is a median under 5 ms on a quiet machine. This limit catches a built-in wait.
+const MEDIAN_MAX: Duration = Duration::from_millis(100);
 
 on_one_and_two_cores! {
     fn a_publish_reaches_another_process_without_any_built_in_wait(cores: usize) {
@@ -22,17 +24,12 @@ on_one_and_two_cores! {
                 let value = format!("round {round}");
                 let published = publisher.republish("service", &[value.as_str().into()]);
                 let seen = observer.lists_until_strings("list", &[value.as_str()]).pop().expect("the last one");
-                milliseconds(seen.at.saturating_sub(published))
+                Duration::from_nanos(seen.at.saturating_sub(published))
             }).collect();
 
-            times.sort_by(f64::total_cmp);
-            let (median, worst) = (times[ROUNDS / 2], times[ROUNDS - 1]);
-            println!("{kind:?}, {cores} cores: publish to push in another process: median {median:.2} ms, most {worst:.2} ms of {ROUNDS}");
-            assert!(median < MEDIAN_MAX_MS, "{times:?}");
+            times.sort();
+            let what = format!("median from publish to push, {kind:?}, {cores} cores");
+            timing::report(&what, times[ROUNDS / 2], MEDIAN_MAX);
         }
     }
-}
-
-fn milliseconds(nanoseconds: u64) -> f64 {
-    std::time::Duration::from_nanos(nanoseconds).as_secs_f64() * 1_000.0
 }

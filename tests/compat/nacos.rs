@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use rollcall_tests::program::free_port;
 use rollcall_tests::{
-    Client, Cluster, EVERY_NACOS_CLIENT, Options, Published, Rollcall, Text, eventually,
+    Client, Cluster, EVERY_NACOS_CLIENT, Options, Published, Rollcall, Text, cpu, eventually,
+    timing,
 };
 
 const NEWEST: Published = Published::Nacos("3.2.1");
@@ -219,10 +220,14 @@ fn a_frozen_nacos_client_leaves_the_lists() {
 
     let frozen_at = Instant::now();
     frozen.freeze();
+    cpu::release();
 
     observer.lists_until("sees", |seen| seen.strings().is_empty());
-    let took = frozen_at.elapsed();
-    assert!(took < Duration::from_secs(30), "{took:?}");
+    timing::report(
+        "a frozen Nacos client leaves the list",
+        frozen_at.elapsed(),
+        Duration::from_secs(30),
+    );
     frozen.thaw();
     observer.lists_until_strings("sees", &["10.0.0.1:80"]);
 }

@@ -28,7 +28,7 @@ on_one_and_two_cores! {
         }
 
         assert_eq!(node.metric(TOO_LONG), asked);
-        let lines = node.logged("request refused; further ones of this address are counted");
+        let lines = node.logged("request refused (repeats from this address are counted, not logged)");
         assert!((1..=cores).contains(&lines.len()), "{lines:?}");
         assert_eq!((&lines[0]["service"], &lines[0]["app"]), (&"x".repeat(256).into(), &"tests".into()));
         assert!(lines[0]["reason"].as_str().is_some_and(|reason| reason.contains("1024")));

@@ -62,7 +62,7 @@ fn bash_completes_names_that_the_node_knows() {
     let shown = bash(&format!(
         "rollcall show --http {at} com.example.Echo:1.0@\t"
     ));
-    assert!(shown.contains("publishes"), "{shown}");
+    assert!(shown.contains("publisher"), "{shown}");
     let does = bash(&format!("rollcall who --http {at} 127\t"));
     assert!(
         does.contains("com.example.Orders (DEFAULT_GROUP)"),

@@ -18,6 +18,7 @@ pub struct Browser {
 impl Browser {
     /// Starts it.
     pub fn start() -> Self {
+        crate::cpu::claim();
         let mut command = drivers::browser();
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process = command.spawn().expect("Node was there a moment ago");

@@ -82,6 +82,7 @@ impl Client {
 
     /// The same with variables of its process.
     pub fn told(kind: Published, variables: impl IntoIterator<Item = (String, String)>) -> Self {
+        crate::cpu::claim();
         let mut command = kind.command();
         command.envs(variables);
         command.stdin(Stdio::piped()).stdout(Stdio::piped());

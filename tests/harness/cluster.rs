@@ -45,6 +45,7 @@ impl Cluster {
     }
 
     fn at(links: Vec<SocketAddr>, hosts: Vec<Host>) -> Self {
+        crate::cpu::claim();
         let cluster = Self {
             links,
             hosts,

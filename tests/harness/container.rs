@@ -41,11 +41,21 @@ impl Image {
         image
     }
 
-    /// A container that serves clients. The thread is in its network until that ends.
+    /// A container with the seccomp profile that allows io_uring. The thread is in its network until it ends.
     pub fn run(&self) -> Container<'_> {
-        let profile = format!("seccomp={PROJECT}/tuning/container/seccomp.json");
+        self.run_with(&format!(
+            "--security-opt seccomp={PROJECT}/tuning/container/seccomp.json"
+        ))
+    }
+
+    /// The same with the engine's default profile, which refuses io_uring.
+    pub fn run_with_default_profile(&self) -> Container<'_> {
+        self.run_with("")
+    }
+
+    fn run_with(&self, flags: &str) -> Container<'_> {
         self.podman(&format!(
-            "run --detach --name rollcall {FLAGS} --security-opt {profile} rollcall"
+            "run --detach --name rollcall {FLAGS} {flags} rollcall"
         ));
         let process = self.podman("inspect --format {{.State.Pid}} rollcall");
         let home = File::open("/proc/thread-self/ns/net").expect("a thread is in a network");

@@ -2,12 +2,15 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::text::Text;
 
 /// The round of the last word of a publisher.
 const LAST: u64 = u64::MAX;
+
+/// With this seed the cluster crash loop kills, freezes and stops a node at least once each.
+const CRASH_SEED: u64 = 5;
 
 /// The newest of what each publisher of each service has said. Nobody ever leaves.
 #[derive(Debug)]
@@ -192,23 +195,16 @@ impl Random {
         Self(seed)
     }
 
-    /// The seed in `ROLLCALL_CRASH_SEED`, or one that nobody has tried; whoever takes it prints it.
+    /// The seed in `ROLLCALL_CRASH_SEED`, which `.ci/run soak` sets, or a fixed one. The caller prints it.
     pub fn seed() -> u64 {
-        use std::hash::{BuildHasher, RandomState};
         let given = std::env::var("ROLLCALL_CRASH_SEED").ok();
-        given.map_or_else(
-            || RandomState::new().hash_one(std::process::id()),
-            |seed| seed.parse().expect("a seed is a number"),
-        )
+        given.map_or(CRASH_SEED, |seed| seed.parse().expect("a seed is a number"))
     }
 
     /// Lets a time below `end` pass: a crash comes at no event's time.
     pub fn pause(&mut self, end: Duration) {
         let micros = u64::try_from(end.as_micros()).expect("a short time");
-        let until = Instant::now() + Duration::from_micros(self.below(micros));
-        while let Some(left) = until.checked_duration_since(Instant::now()) {
-            std::thread::park_timeout(left);
-        }
+        std::thread::sleep(Duration::from_micros(self.below(micros)));
     }
 
     /// The next number below `end`: SplitMix64.

@@ -9,7 +9,9 @@ pub mod client;
 pub mod cluster;
 pub mod container;
 mod copied_root;
+pub mod cpu;
 pub mod drivers;
+mod epoll_tier;
 pub mod events;
 pub mod frame;
 pub mod heartbeats;
@@ -24,8 +26,10 @@ pub mod package;
 pub mod program;
 pub mod raw;
 pub mod relay;
+pub mod seccomp;
 pub mod systemd;
 pub mod text;
+pub mod timing;
 pub mod tls;
 pub mod truth;
 pub mod workload;
@@ -47,6 +51,9 @@ pub use tls::{Certificates, Tunnel};
 /// How long a test waits for what must come. A published client may take 10 s to come back after a restart, a node its share of the slots in half a
 /// minute, and tests share few cores.
 pub const PATIENCE: Duration = Duration::from_secs(150);
+
+/// How long a test waits for a close or an exit that is due within seconds. Shorter than the default idle timeout, which would close any connection.
+pub const HANG: Duration = Duration::from_secs(60);
 
 /// Makes two tests of each scenario, on a node with one core and with two: messages take different paths.
 #[macro_export]
@@ -77,6 +84,6 @@ pub fn eventually(what: &str, is_so: impl Fn() -> bool) {
     while !is_so() {
         assert!(Instant::now() < deadline, "never so: {what}");
         // A pace, so that the question does not take the cores from whoever should make it true.
-        std::thread::park_timeout(Duration::from_millis(20));
+        std::thread::sleep(Duration::from_millis(20));
     }
 }

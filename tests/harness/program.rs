@@ -11,12 +11,13 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
+use rustix::process::{Resource, getrlimit, setrlimit};
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
 use crate::network::Host;
 use crate::raw::RawClient;
-use crate::{PATIENCE, eventually, http};
+use crate::{PATIENCE, epoll_tier, eventually, http};
 
 /// Where a node listens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,12 +36,15 @@ pub struct Addresses {
 /// server listens there can end up connected to itself.
 pub fn free_port(ip: Ipv4Addr) -> SocketAddr {
     static NEXT: AtomicU16 = AtomicU16::new(0);
-    let start = u16::try_from(std::process::id() % 90).expect("below 90") * 100;
-    let candidates =
-        std::iter::repeat_with(|| 20_000 + (start + NEXT.fetch_add(1, Ordering::Relaxed)) % 10_000);
+    let start = u16::try_from(std::process::id() % 50).expect("below 50") * 100;
+    let candidates = std::iter::repeat_with(|| {
+        let index = start.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % 5_000;
+        // Every other thousand is left to gRPC: a node that is down for a restart must find that port free, too.
+        22_000 + index / NACOS_OFFSET * 2 * NACOS_OFFSET + index % NACOS_OFFSET
+    });
     let addresses = candidates.map(|port| SocketAddr::from((ip, port)));
     addresses
-        .take(10_000)
+        .take(5_000)
         .find(|address| TcpListener::bind(address).is_ok())
         .expect("a port is free")
 }
@@ -150,8 +154,9 @@ impl Options {
         self.set(NACOS, http).set("nacos.grpc", grpc(http))
     }
 
-    /// The command that starts such a node.
+    /// The command that starts such a node. In the `epoll` tier, whatever this thread starts from here on is refused io_uring.
     pub fn command(&self, addresses: &Addresses, data_dir: &Path) -> Command {
+        epoll_tier::prepare_thread();
         let mut command = match &self.host {
             Some(Host { namespace, .. }) => {
                 let mut there = Command::new("ip");
@@ -204,7 +209,7 @@ const NACOS_OFFSET: u16 = 1_000;
 /// What a node says that serves.
 const READY: &str = "ready";
 /// What one says that its cluster has not taken.
-const WAITS: &str = "no word of the cluster yet: clients are served when there is";
+const WAITS: &str = "still waiting to join the cluster; clients are not served until then";
 
 /// A running node; ends with the test.
 #[derive(Debug)]
@@ -243,14 +248,16 @@ impl Rollcall {
         let addresses = host.map_or_else(Addresses::free, |host| Addresses::usual(host.ip));
         let log = Arc::default();
         let process = launch(&options, &addresses, data_dir, &log, said);
-        Self {
+        let node = Self {
             process,
             options,
             data_dir: data_dir.to_owned(),
             _temporary: None,
             log,
             addresses,
-        }
+        };
+        epoll_tier::check(&node);
+        node
     }
 
     /// Starts a node that no cluster takes, and waits until it says so.
@@ -484,7 +491,7 @@ pub fn wait(process: &mut Child, within: Duration) -> ExitStatus {
             process.id()
         );
         // The standard library has no wait with a deadline.
-        std::thread::park_timeout(Duration::from_millis(5));
+        std::thread::sleep(Duration::from_millis(5));
     }
 }
 
@@ -513,9 +520,17 @@ pub fn freeze(pid: u32) {
 pub fn binary() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
     BINARY.get_or_init(|| {
+        raise_open_files_limit();
         let given = std::env::var_os("ROLLCALL_BINARY").map(PathBuf::from);
         given.unwrap_or_else(|| build().join("rollcall"))
     })
+}
+
+/// Tests that run at once hold more connections than the usual soft limit of 1,024 allows.
+fn raise_open_files_limit() {
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    setrlimit(Resource::Nofile, limit).expect("a process may raise its soft limit");
 }
 
 /// An example of the client for Rust, built in the same way.
@@ -523,8 +538,8 @@ pub fn example(name: &str) -> PathBuf {
     build().join("examples").join(name)
 }
 
-/// Builds the programs; answers with the folder of the profile. All of them, as `cargo test --workspace` has: for one alone, dependencies have
-/// other features and would be compiled once more.
+/// Builds the server and the examples, and returns the folder of the profile. With `--workspace` and `--examples`, cargo resolves features as
+/// `cargo test --workspace` does and reuses that build.
 fn build() -> PathBuf {
     let test = std::env::current_exe().expect("this process has a binary");
     let profile = test
@@ -533,7 +548,8 @@ fn build() -> PathBuf {
         .expect("target/<profile>/deps/<test>");
     let target = profile.parent().expect("target/<profile>");
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    command.args(["build", "--quiet", "--workspace", "--bins", "--examples"]);
+    command.args(["build", "--quiet", "--workspace"]);
+    command.args(["--bin", "rollcall", "--examples"]);
     command.arg("--target-dir").arg(target);
     if profile.file_name().is_some_and(|name| name != "debug") {
         command

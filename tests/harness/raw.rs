@@ -64,7 +64,7 @@ impl RawClient {
                 }
             }
             // The pace of a client that looks for its server.
-            std::thread::park_timeout(Duration::from_millis(20));
+            std::thread::sleep(Duration::from_millis(20));
         }
     }
 
@@ -334,7 +334,7 @@ impl RawClient {
                 Ok(length) => {
                     self.bytes.extend(&chunk[..length]);
                     let share = u32::try_from(length).expect("a chunk is short");
-                    std::thread::park_timeout(self.rest * share / CHUNK_BYTES);
+                    std::thread::sleep(self.rest * share / CHUNK_BYTES);
                 }
                 Err(error)
                     if matches!(

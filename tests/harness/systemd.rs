@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use crate::PATIENCE;
 use crate::copied_root::CopiedRoot;
 use crate::drivers::require_root;
 use crate::network::enter;
@@ -16,8 +17,6 @@ const TOOL: &str = "systemd-nspawn";
 const UNIT: &str = include_str!("../../tuning/systemd/rollcall.service");
 /// `/usr` is that of the test's host and cannot be written to, so the binary lies elsewhere.
 const ELSEWHERE: &str = "[Service]\nExecStart=\nExecStart=/opt/rollcall serve\n";
-/// How long it may take to be up.
-const BOOT_MAX: Duration = Duration::from_secs(30);
 
 /// One such host. The thread that made it is in its network.
 #[derive(Debug)]
@@ -74,15 +73,15 @@ impl SystemdHost {
             home,
             _root: root,
         };
-        let deadline = Instant::now() + BOOT_MAX;
+        let deadline = Instant::now() + PATIENCE;
         while !host.is_up() {
             if let Ok(Some(status)) = host.container.try_wait() {
                 return Err(format!("{TOOL} ended with {status}"));
             }
             if Instant::now() > deadline {
-                return Err(format!("{TOOL} has booted nothing after {BOOT_MAX:?}"));
+                return Err(format!("{TOOL} has booted nothing after {PATIENCE:?}"));
             }
-            std::thread::park_timeout(Duration::from_millis(50));
+            std::thread::sleep(Duration::from_millis(50));
         }
         host.enter(format!("/proc/{}/ns/net", host.init));
         Ok(host)

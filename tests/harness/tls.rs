@@ -85,6 +85,7 @@ impl Certificates {
 
     /// What a scanner says of the TLS that these ports speak with whoever has a certificate, measured by what Mozilla advises for servers.
     pub fn scan(&self, ports: &[SocketAddr]) -> Output {
+        crate::cpu::claim();
         let mut scan = scanner();
         scan.args(["--mozilla_config", "intermediate", "--certinfo_ca_file"]);
         scan.arg(self.file("nodes-ca.pem"));

@@ -182,6 +182,7 @@ fn stories_are_told_as_written() {
     }
 }
 
+/// The seed is 0 unless `ROLLCALL_SIM_SEED` is set, as `.ci/run soak` does.
 #[test]
 fn a_fresh_seed() {
     let seed = asked_for("ROLLCALL_SIM_SEED").unwrap_or_default();
@@ -199,10 +200,10 @@ fn a_fresh_seed() {
     }
 }
 
-/// Many seeds, for a long look: `ROLLCALL_SIM_SEEDS=1000 cargo test --test sim many_seeds`.
+/// One more seed, or many: `ROLLCALL_SIM_SEEDS=1000 cargo test --workspace --test sim many_seeds`.
 #[test]
 fn many_seeds() {
-    let count = asked_for("ROLLCALL_SIM_SEEDS").unwrap_or_default();
+    let count = asked_for("ROLLCALL_SIM_SEEDS").unwrap_or(1);
     for seed in 100..100 + count {
         for size in SIZES {
             if let Err(what) = life::run(seed, size, None) {
@@ -215,7 +216,7 @@ fn many_seeds() {
     }
 }
 
-/// Worlds of several nodes for as long as one wants: `ROLLCALL_SIM_MINUTES=60 cargo test --test sim soak -- --nocapture`. Without a time it is
+/// Worlds of several nodes for as long as one wants: `ROLLCALL_SIM_MINUTES=60 cargo test --workspace --test sim soak -- --nocapture`. Without a time it is
 /// the world of `ROLLCALL_SIM_SEED` alone.
 #[test]
 fn soak_of_several_nodes() {

@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use rollcall_tests::container::Image;
+use rollcall_tests::container::{Container, Image};
 use rollcall_tests::{RawClient, Registration, http};
 
 const fn at(port: u16) -> SocketAddr {
@@ -11,10 +11,19 @@ const fn at(port: u16) -> SocketAddr {
 
 #[test]
 fn a_container_serves_with_few_rights_ends_in_order_and_keeps_its_lists_on_the_volume() {
+    serves_and_keeps_its_lists(Image::run, "io_uring");
+}
+
+#[test]
+fn a_container_with_the_default_seccomp_profile_serves_on_epoll() {
+    serves_and_keeps_its_lists(Image::run_with_default_profile, "epoll");
+}
+
+fn serves_and_keeps_its_lists(run: fn(&Image) -> Container<'_>, runtime: &str) {
     let image = Image::built();
     let service = Registration::new("service", "publisher");
 
-    let container = image.run();
+    let container = run(&image);
 
     let mut publisher = RawClient::connect(at(9600));
     publisher.register_well(&service.publish(Some(&["10.0.0.7:80".into()])));
@@ -23,6 +32,9 @@ fn a_container_serves_with_few_rights_ends_in_order_and_keeps_its_lists_on_the_v
     subscriber.list_of(&["10.0.0.7:80"]);
     let shown = http::get(at(8848), "/v1/services/service").body;
     assert!(shown.contains("10.0.0.7"), "{shown}");
+    let metrics = http::get(at(9603), "/metrics").body;
+    let expected = format!("rollcall_runtime_info{{runtime=\"{runtime}\"}} 1");
+    assert!(metrics.contains(&expected), "no {expected} in\n{metrics}");
 
     assert!(container.is_read_only());
     let rights = ["Uid", "CapBnd", "NoNewPrivs", "Seccomp"].map(|name| container.status(name));
@@ -30,7 +42,7 @@ fn a_container_serves_with_few_rights_ends_in_order_and_keeps_its_lists_on_the_v
     assert_eq!(rights, few);
     assert_eq!(container.stop(), "0");
 
-    let _next = image.run();
+    let _next = run(&image);
     let mut subscriber = RawClient::connect(at(9600));
     subscriber.register_well(&Registration::new("service", "subscriber").subscribe("global"));
     subscriber.list_of(&["10.0.0.7:80"]);

@@ -46,7 +46,7 @@ fn no_list_is_shorter_or_older_over_twenty_crashes() {
     println!(
         "{KILLS} crashes in {took:?}, all over after {:?}; lists checked: {lists:?}; degraded {} times",
         began.elapsed(),
-        node.logged("journal degraded, pushes go on without it")
+        node.logged("journal degraded; pushes continue without it")
             .len()
     );
     assert!(
@@ -63,6 +63,6 @@ fn assert_everybody_is_there(node: &Rollcall) {
     assert!(counts.contains(&expected), "{counts}");
     assert_eq!(node.metric("rollcall_stored_publishers"), everybody as u64);
     assert_eq!(node.metric("rollcall_publishers_awaiting"), 0);
-    let damaged = node.logged("journal damaged, what is sound is kept");
+    let damaged = node.logged("journal damaged; keeping the intact records");
     assert!(damaged.is_empty(), "{damaged:?}");
 }

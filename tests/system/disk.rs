@@ -304,7 +304,7 @@ on_one_and_two_cores! {
             assert!(round < 2_000, "this would take more than the disk has");
             (round, pass(round, &mut publisher, &mut observer))
         };
-        while node.logged("journal degraded, pushes go on without it").is_empty() {
+        while node.logged("journal degraded; pushes continue without it").is_empty() {
             pass();
         }
 

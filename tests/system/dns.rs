@@ -17,11 +17,15 @@ fn publish(client: &mut RawClient, registration: &Registration, string: &str) {
 fn every_program_of_a_host_finds_services_by_the_lines_of_the_readme() {
     let packages = fetched("systemd-resolved");
     let host = SystemdHost::boot_copy();
-    let page = include_str!("../../README.md");
+    let page = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../docs/getting-started/curl-and-dns.md"
+    );
+    let page = fs::read_to_string(page).expect("the page exists");
     let (_, lines) = page
-        .split_once("`/etc/systemd/resolved.conf.d/rollcall.conf`:\n\n")
-        .expect("they are in it");
-    let lines = lines.lines().map_while(|line| line.strip_prefix("    "));
+        .split_once("```ini\n")
+        .expect("the page has the configuration");
+    let lines = lines.lines().take_while(|line| line.trim() != "```");
     let settings = host.path("/etc/systemd/resolved.conf.d/rollcall.conf");
     fs::create_dir_all(settings.parent().expect("a folder")).expect("a host of ours");
     fs::write(settings, lines.collect::<Vec<_>>().join("\n")).expect("a host of ours");

@@ -14,5 +14,4 @@ mod readme;
 mod rpc;
 mod service;
 mod siege;
-mod start;
 mod wires;

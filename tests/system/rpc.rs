@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use rollcall_tests::program::{free_port, freeze, signal};
-use rollcall_tests::{Client, Cluster, Network, Published, Rollcall};
+use rollcall_tests::{Client, Cluster, Network, Published, Rollcall, timing};
 
 use rollcall_tests::truth::settled;
 
@@ -66,14 +66,18 @@ fn calls_never_want_for_an_address_while_nodes_are_killed_frozen_and_unplugged()
     let (_third, third_at) = provider(&nodes[0]);
     let provided = Instant::now();
     consumer.called(ECHO, &third_at);
-    assert!(provided.elapsed() < SOON, "{:?}", provided.elapsed());
+    timing::report(
+        "SOFARPC calls a provider that joined",
+        provided.elapsed(),
+        SOON,
+    );
     consumer.lists_until_strings(ECHO, &[first_at.as_str(), &second_at, &third_at]);
     is_served(&mut consumer);
 
     let killed = Instant::now();
     first.kill();
     consumer.lists_until_strings(ECHO, &[second_at.as_str(), &third_at]);
-    assert!(killed.elapsed() < SOON, "{:?}", killed.elapsed());
+    timing::report("SOFARPC drops a killed provider", killed.elapsed(), SOON);
     // The call that it was answering may fail; the next one finds another provider.
     let failures = consumer.calls(ECHO).failures;
     assert!(

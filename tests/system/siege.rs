@@ -88,7 +88,7 @@ fn kill_all(nodes: &mut [Rollcall], random: &mut Random) {
         for node in nodes {
             let later = Duration::from_millis(random.below(QUIET_MS_MAX));
             scope.spawn(move || {
-                std::thread::park_timeout(later);
+                std::thread::sleep(later);
                 node.restart();
             });
         }

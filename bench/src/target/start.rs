@@ -135,7 +135,7 @@ mod tests {
 
     #[test]
     fn the_log_of_a_start_tells_where_it_listens_and_what_it_found() {
-        let log = br#"{"level":"INFO","message":"replayed, the publishers await their clients","core":0,"publishers":7,"ms":"3"}
+        let log = br#"{"level":"INFO","message":"replayed the journal; waiting for publishers to reconnect","core":0,"publishers":7,"ms":"3"}
 {"level":"INFO","message":"listening","protocol":"bolt","address":"127.0.0.1:9600"}
 {"level":"INFO","message":"ready"}
 "#;

@@ -12,7 +12,7 @@ use openraft::{AsyncRuntime, TokioInstant, TokioRuntime};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rollcall_io::host;
-use rollcall_io::raft_runtime::{Cancelled, Elapsed, GlommioRuntime, Timeout};
+use rollcall_io::raft_runtime::{Cancelled, Elapsed, ExecutorRuntime, Timeout};
 
 use super::simulation::executor::Executor;
 
@@ -117,7 +117,7 @@ impl AsyncRuntime for Runtime {
         T::Output: 'static,
     {
         let Some(executor) = Executor::running() else {
-            return JoinHandle(Box::pin(GlommioRuntime::spawn(future)));
+            return JoinHandle(Box::pin(ExecutorRuntime::spawn(future)));
         };
         let (ended, result) = Self::oneshot();
         executor.spawn(async move {
@@ -130,7 +130,7 @@ impl AsyncRuntime for Runtime {
     fn sleep(duration: Duration) -> Self::Sleep {
         match Executor::running() {
             Some(executor) => Box::pin(Rc::clone(&executor).sleep(duration)),
-            None => Box::pin(GlommioRuntime::sleep(duration)),
+            None => Box::pin(ExecutorRuntime::sleep(duration)),
         }
     }
 

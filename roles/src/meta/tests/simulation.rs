@@ -1,7 +1,7 @@
 //! Whole meta nodes with the real openraft, in one thread and on a clock of their own, while everything below and between them fails.
 //!
 //! Real are the nodes with all that they decide, their log and state, and redb. Made up are the medium under redb, the network, the clock and
-//! chance. One seed is one course of events: `ROLLCALL_SIM_SEED=7 cargo test -p rollcall a_fresh_seed` shows that of a failure again, and with
+//! chance. One seed is one course of events: `ROLLCALL_SIM_SEED=7 cargo test --workspace --lib a_fresh_seed` shows that of a failure again, and with
 //! `ROLLCALL_SIM_SEEDS=1000` as many are tried.
 
 mod drive;

@@ -14,7 +14,7 @@ use rollcall_core::meta::consensus::{Consensus, Leadership, NotCommitted, Place,
 use rollcall_core::meta::founding::Charter;
 use rollcall_core::names::{DataInfoId, NodeId};
 use rollcall_io::executor::{Ringer, rt, run_control};
-use rollcall_io::raft_runtime::GlommioRuntime;
+use rollcall_io::raft_runtime::ExecutorRuntime;
 use tempfile::TempDir;
 
 use super::super::{RaftConsensus, RaftNode, RaftPeers, Unreachable};
@@ -232,7 +232,7 @@ impl World {
             self.wakers.borrow_mut().push(cx.waker().clone());
             Poll::Pending
         });
-        let met = GlommioRuntime::timeout(PATIENCE, met).await;
+        let met = ExecutorRuntime::timeout(PATIENCE, met).await;
         assert!(met.is_ok(), "never came: {what}");
     }
 
@@ -260,7 +260,7 @@ impl World {
             let known = metrics.membership_config.membership().get_joint_config();
             *known == [voters.clone()]
         });
-        let met = GlommioRuntime::timeout(PATIENCE, met).await;
+        let met = ExecutorRuntime::timeout(PATIENCE, met).await;
         assert!(
             met.is_ok_and(|met| met.is_ok()),
             "never came: voters {voters:?}"
@@ -274,7 +274,7 @@ impl World {
             let known = metrics.membership_config.membership().get_joint_config();
             known.iter().flatten().any(|&voter| voter == newcomer)
         });
-        let met = GlommioRuntime::timeout(PATIENCE, met).await;
+        let met = ExecutorRuntime::timeout(PATIENCE, met).await;
         assert!(met.is_ok_and(|met| met.is_ok()), "never came: a change");
     }
 

@@ -82,7 +82,7 @@ public final class Driver extends Commanded {
         client.init();
     }
 
-    /** As `tuning/access.md` has it for applications. */
+    /** As `docs/operations/security.md` has it for applications. */
     private static Map<String, String> sign(BaseRegister register) {
         long window = 5 * 60_000;
         String timestamp = Long.toString(System.currentTimeMillis() / window * window);
