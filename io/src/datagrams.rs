@@ -2,30 +2,25 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
-use std::os::fd::{FromRawFd, IntoRawFd};
 
 use socket2::SockRef;
+
+use crate::runtime;
 
 /// The way to one peer, and back from nobody else.
 #[derive(Debug)]
 pub struct Datagrams {
     socket: UdpSocket,
     /// The same socket, for waiting.
-    incoming: glommio::net::UdpSocket,
+    incoming: runtime::UdpSocket,
 }
 
 impl Datagrams {
     /// From a free port of this address to that peer.
-    #[expect(
-        unsafe_code,
-        reason = "glommio takes a connected socket only as a raw descriptor"
-    )]
     pub fn between(local: IpAddr, peer: SocketAddr) -> io::Result<Self> {
         let socket = UdpSocket::bind((local, 0))?;
         socket.connect(peer)?;
-        let incoming = socket.try_clone()?;
-        // SAFETY: the descriptor is a UDP socket, and `into_raw_fd` gives up our ownership of it.
-        let incoming = unsafe { glommio::net::UdpSocket::from_raw_fd(incoming.into_raw_fd()) };
+        let incoming = runtime::UdpSocket::from_std(socket.try_clone()?)?;
         Ok(Self { socket, incoming })
     }
 

@@ -10,8 +10,8 @@ use std::io;
 use std::net::{TcpListener, UdpSocket};
 use std::os::fd::AsFd;
 
-use crate::alarm::Alarm;
 use crate::executor::Ringer;
+use crate::runtime::Alarm;
 use crate::sys::Epoll;
 use batch::Batch;
 
@@ -31,8 +31,6 @@ pub struct Sockets {
 pub struct Desk {
     sockets: Vec<UdpSocket>,
     alarm: Alarm,
-    /// Behind the alarm.
-    _readiness: Epoll,
     batch: Batch,
 }
 
@@ -45,8 +43,7 @@ impl Desk {
             readiness.add(socket.as_fd(), libc::EPOLLIN as u32, index as u64)?;
         }
         Ok(Self {
-            alarm: Alarm::new(readiness.as_raw_fd(), ringer.descriptor())?,
-            _readiness: readiness,
+            alarm: Alarm::new(&readiness, ringer)?,
             sockets,
             batch: Batch::new(),
         })

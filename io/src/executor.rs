@@ -11,23 +11,16 @@ use std::fmt;
 use std::future::Future;
 use std::io;
 use std::panic;
+use std::sync::mpsc;
 use std::thread;
 
-use glommio::{
-    ExecutorJoinHandle, GlommioError, LocalExecutor, LocalExecutorBuilder, Placement, PoolPlacement,
-};
 use rollcall_core::names::CoreId;
 
 pub use self::bell::{Bell, Ringer};
 pub use self::cpus::{Cpus, available_cpus};
 pub use self::mailbox::Mailbox;
 
-use crate::sys;
-
-/// Memory that each of an executor's three rings registers for file work.
-const IO_MEMORY_BYTES: usize = 64 << 10;
-/// Entries of an executor's rings.
-const RING_DEPTH: usize = 1024;
+use crate::{probe, sys};
 
 thread_local! {
     /// Blocking work runs on threads of its own; its panics are results and end nothing.
@@ -74,9 +67,9 @@ impl fmt::Display for StartError {
         match self {
             Self::Descriptor(error) => write!(
                 f,
-                "no wake-up descriptor: {error}; raise the limit of open files"
+                "cannot create a wake-up descriptor: {error}; raise the limit of open files"
             ),
-            Self::NoCpu => write!(f, "no usable CPU: look at the CPU affinity of this process"),
+            Self::NoCpu => write!(f, "no usable CPU: check the CPU affinity of this process"),
             Self::TooManyCores { cores } => {
                 write!(f, "{cores} cores: at most {} are possible", u16::MAX)
             }
@@ -110,7 +103,7 @@ pub fn plan_cores(cores: Option<usize>, cpus: &Cpus) -> Result<Vec<Seat>, StartE
 
 /// The name of the runtime that the executors run on, for status output and metrics.
 pub fn runtime_name() -> &'static str {
-    "io_uring"
+    probe::selected().name()
 }
 
 /// A CPU that none of so many data cores has, for an executor beside them.
@@ -122,15 +115,12 @@ pub fn spare_cpu(cores: usize, cpus: &Cpus) -> Option<usize> {
 }
 
 /// A data core, or an executor beside them, that runs.
-pub struct RunningCore(ExecutorJoinHandle<()>);
+pub struct RunningCore(thread::JoinHandle<()>);
 
 impl RunningCore {
     /// Waits for the end of its main task.
     pub fn join(self) -> thread::Result<()> {
-        match self.0.join() {
-            Ok(()) => Ok(()),
-            Err(error) => Err(Box::new(error.to_string())),
-        }
+        self.0.join()
     }
 }
 
@@ -175,15 +165,21 @@ where
     M: FnOnce(Bell) -> T + Send + 'static,
     T: Future<Output = ()> + 'static,
 {
-    let placement = cpu.map_or(Placement::Unbound, Placement::Fixed);
-    let started = builder(name, placement).spawn(move || async move {
-        IS_EXECUTOR.set(true);
-        let bell = Bell::new(&ringer).expect("a few descriptors for a core that just got its ring");
-        main(bell).await;
+    let (started, has_started) = mpsc::sync_channel(1);
+    let executor = name.to_owned();
+    let thread = thread::Builder::new().name(name.to_owned()).spawn(move || {
+        let ran = run(&executor, cpu, &ringer, |bell| {
+            let _ = started.send(Ok(()));
+            main(bell)
+        });
+        if let Err(error) = ran {
+            let _ = started.send(Err(error));
+        }
     });
-    started
-        .map(RunningCore)
-        .map_err(|error| refused(name.to_owned(), &error))
+    let thread = thread.map_err(|error| refused(name, &error))?;
+    let started = has_started.recv();
+    started.unwrap_or_else(|_| Err(refused(name, &"it panicked")))?;
+    Ok(RunningCore(thread))
 }
 
 /// Runs the control executor on this thread until `main` ends. It is not pinned.
@@ -193,30 +189,30 @@ where
     T: Future<Output = R> + 'static,
     R: 'static,
 {
-    let executor: LocalExecutor = builder("control", Placement::Unbound)
-        .make()
-        .map_err(|error| refused("control".to_owned(), &error))?;
-    executor.run(async move {
+    run("control", None, ringer, main)
+}
+
+/// Makes this thread an executor until `main` ends.
+fn run<T: Future + 'static>(
+    name: &str,
+    cpu: Option<usize>,
+    ringer: &Ringer,
+    main: impl FnOnce(Bell) -> T,
+) -> Result<T::Output, StartError> {
+    let ran = probe::selected().run(name, cpu, || {
         IS_EXECUTOR.set(true);
-        let bell = Bell::new(ringer).map_err(StartError::Descriptor)?;
-        Ok(main(bell).await)
-    })
+        // Boxed, because an async block would hold two copies of a large future.
+        let main = Bell::new(ringer).map(|bell| Box::pin(main(bell)));
+        async { Ok(main.map_err(StartError::Descriptor)?.await) }
+    });
+    ran.map_err(|error| refused(name, &error))?
 }
 
-fn refused(name: String, error: &GlommioError<()>) -> StartError {
+fn refused(name: &str, reason: &dyn fmt::Display) -> StartError {
     StartError::Runtime {
-        name,
-        reason: error.to_string(),
+        name: name.to_owned(),
+        reason: reason.to_string(),
     }
-}
-
-fn builder(name: &str, placement: Placement) -> LocalExecutorBuilder {
-    LocalExecutorBuilder::new(placement)
-        .name(name)
-        .io_memory(IO_MEMORY_BYTES)
-        .ring_depth(RING_DEPTH)
-        // Blocking work must not share the CPU of a data core.
-        .blocking_thread_pool_placement(PoolPlacement::Unbound(1))
 }
 
 /// What must happen first in `main`, while the process has one thread: memory barriers are registered, and a panic
@@ -227,7 +223,7 @@ pub fn prepare_process() {
     panic::set_hook(Box::new(move |info| {
         usual(info);
         if IS_EXECUTOR.get() {
-            eprintln!("rollcall: a core has panicked, the process ends");
+            eprintln!("rollcall: a core panicked; aborting");
             std::process::abort();
         }
     }));

@@ -1,7 +1,7 @@
 //! Files of a core, on a disk that it never waits for.
 //!
 //! A core begins an operation, goes on with its turn, and finds its end in a later one. There is one operation per lane at a time. Writes
-//! and syncs of [`Lane::Turn`], which pushes wait for, go through a ring of their own; all else is done by the executor's thread for
+//! and syncs of [`Lane::Turn`], which pushes wait for, go through a ring or a thread of their own; all else is done by the executor's thread for
 //! blocking work, where a sync may take seconds and delays nobody.
 //!
 //! Before a core serves, [`Folder`] reads what is there; [`DataDirectory`] keeps other processes out.
@@ -11,8 +11,10 @@ mod error;
 mod folder;
 mod lock;
 mod ring;
+mod steps;
 #[cfg(test)]
 mod tests;
+mod thread;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -33,9 +35,12 @@ pub use self::folder::{Folder, read_if_there, refuse_irregular, replace, set_asi
 pub use self::lock::{DataDirectory, LockError};
 
 use self::blocking::Work;
-use self::ring::{Ended, FileRing};
+use self::ring::FileRing;
+use self::steps::{Ended, Steps};
+use self::thread::FileThread;
 use crate::clock::Clock;
 use crate::executor::{Ringer, rt};
+use crate::runtime::Runtime;
 
 /// A file that has grown so far grows on, and has room set aside in large pieces: page by page that takes as long as the writes.
 const ALLOCATED_FROM: u64 = 1 << 20;
@@ -47,9 +52,9 @@ pub struct Directory {
     /// So many bytes ahead of what is written room is set aside.
     ahead: u64,
     open: BTreeMap<File, Arc<OpenFile>>,
-    ring: FileRing,
-    /// What the ring does.
-    in_ring: Option<InRing>,
+    steps: Box<dyn Steps>,
+    /// The operation that `steps` works on.
+    in_steps: Option<InSteps>,
     /// What the blocking thread does for each lane, or has done.
     beside: [Rc<RefCell<Beside>>; 2],
     ringer: Ringer,
@@ -70,15 +75,15 @@ pub struct Finished {
 
 /// A file that stays open until it is removed.
 struct OpenFile {
-    file: OsFile,
+    file: Arc<OsFile>,
     /// Its entry in the directory is on the medium. Not known of a file that was there before.
     is_listed: AtomicBool,
     /// Up to here room is set aside; far away if it cannot be.
     allocated: AtomicU64,
 }
 
-/// A write or sync on its way through the ring.
-struct InRing {
+/// A write or sync that is being done step by step.
+struct InSteps {
     begun: Instant,
     file: File,
     doing: Doing,
@@ -106,7 +111,7 @@ enum Beside {
 impl OpenFile {
     fn new(file: OsFile) -> Arc<Self> {
         Arc::new(Self {
-            file,
+            file: Arc::new(file),
             is_listed: AtomicBool::new(false),
             allocated: AtomicU64::new(ALLOCATED_FROM),
         })
@@ -117,7 +122,7 @@ impl OpenFile {
     }
 }
 
-impl InRing {
+impl InSteps {
     fn new(begun: Instant, file: File, doing: Doing, bytes: Vec<u8>) -> Self {
         Self {
             begun,
@@ -141,8 +146,13 @@ impl Directory {
             folder,
             ahead,
             open: BTreeMap::new(),
-            ring: FileRing::new(ringer.descriptor()).map_err(failed)?,
-            in_ring: None,
+            steps: match Runtime::current() {
+                Runtime::IoUring(_) => {
+                    Box::new(FileRing::new(ringer.descriptor()).map_err(failed)?)
+                }
+                Runtime::Epoll => Box::new(FileThread::new(ringer).map_err(failed)?),
+            },
+            in_steps: None,
             beside: Default::default(),
             ringer: ringer.clone(),
         })
@@ -152,17 +162,17 @@ impl Directory {
     pub fn begin(&mut self, lane: Lane, operation: Operation) {
         let is_idle = matches!(*self.beside[lane as usize].borrow(), Beside::Idle);
         assert!(
-            is_idle && (lane != Lane::Turn || self.in_ring.is_none()),
+            is_idle && (lane != Lane::Turn || self.in_steps.is_none()),
             "{lane:?} has an operation under way"
         );
         let begun = Clock::monotonic();
         match (lane, operation) {
             (Lane::Turn, Operation::Write { file, at, bytes }) => {
                 let doing = Doing::Write { at, written: 0 };
-                self.step(InRing::new(begun, file, doing, bytes));
+                self.step(InSteps::new(begun, file, doing, bytes));
             }
             (Lane::Turn, Operation::Sync { file }) if self.open.contains_key(&file) => {
-                self.step(InRing::new(begun, file, Doing::Sync, Vec::new()));
+                self.step(InSteps::new(begun, file, Doing::Sync, Vec::new()));
             }
             (lane, operation) => self.begin_beside(lane, begun, operation),
         }
@@ -170,46 +180,49 @@ impl Directory {
 
     /// What has ended since it was asked last.
     pub fn finished(&mut self) -> impl Iterator<Item = Finished> + use<> {
-        let in_ring = self.poll_ring();
+        let in_steps = self.poll_steps();
         let [turn, background] = [Lane::Turn, Lane::Background].map(|lane| self.poll_beside(lane));
-        [in_ring, turn, background].into_iter().flatten()
+        [in_steps, turn, background].into_iter().flatten()
     }
 
     /// Makes whatever ends from here on ring the bell. False if something already has.
     pub fn prepare_sleep(&mut self) -> bool {
         let has_ended = |beside: &RefCell<Beside>| matches!(*beside.borrow(), Beside::Ended(..));
-        !self.beside.iter().any(|beside| has_ended(beside)) && self.ring.prepare_sleep()
+        !self.beside.iter().any(|beside| has_ended(beside)) && self.steps.prepare_sleep()
     }
 
-    /// Hands the next step to the ring.
-    fn step(&mut self, mut now: InRing) {
+    /// Starts the next step.
+    fn step(&mut self, mut now: InSteps) {
         let open = self.open.get(&now.file);
         match (&now.doing, open) {
             (_, None) => {
                 let name = CString::new(now.file.to_string()).expect("no name of ours has a zero");
-                self.ring.open(&self.itself, name);
+                self.steps.open(&self.itself, name);
             }
             (Doing::Write { at, .. }, Some(open))
                 if open.lacks_room(at + now.bytes.len() as u64) =>
             {
                 let bytes = now.bytes.len() as u64 + self.ahead;
-                self.ring.allocate(&open.file, *at, bytes);
+                self.steps.allocate(&open.file, *at, bytes);
             }
             (Doing::Write { at, written }, Some(open)) => {
                 let bytes = std::mem::take(&mut now.bytes);
-                self.ring
+                self.steps
                     .write(&open.file, at + *written as u64, bytes, *written);
             }
-            (Doing::Sync, Some(open)) => self.ring.sync(&open.file),
-            (Doing::SyncDirectory, Some(_)) => self.ring.sync(&self.itself),
+            (Doing::Sync, Some(open)) => self.steps.sync(&open.file),
+            (Doing::SyncDirectory, Some(_)) => self.steps.sync(&self.itself),
         }
         now.held = open.cloned();
-        self.in_ring = Some(now);
+        self.in_steps = Some(now);
     }
 
-    fn poll_ring(&mut self) -> Option<Finished> {
-        let ended = self.ring.poll()?;
-        let mut now = self.in_ring.take().expect("the ring works for it");
+    fn poll_steps(&mut self) -> Option<Finished> {
+        let ended = self.steps.poll()?;
+        let mut now = self
+            .in_steps
+            .take()
+            .expect("a step belongs to an operation");
         match self.is_done(&mut now, ended) {
             Ok(false) => {
                 self.step(now);
@@ -220,7 +233,7 @@ impl Directory {
     }
 
     /// Takes up the end of a step; true if it was the last.
-    fn is_done(&mut self, now: &mut InRing, ended: Ended) -> io::Result<bool> {
+    fn is_done(&mut self, now: &mut InSteps, ended: Ended) -> io::Result<bool> {
         match ended {
             Ended::Opened(file) => {
                 self.open.insert(now.file, OpenFile::new(file?));
@@ -257,7 +270,7 @@ impl Directory {
         }
     }
 
-    fn finish(&self, now: InRing, result: io::Result<()>) -> Finished {
+    fn finish(&self, now: InSteps, result: io::Result<()>) -> Finished {
         let doing = match now.doing {
             Doing::Write { .. } => "writing",
             Doing::Sync | Doing::SyncDirectory => "syncing",

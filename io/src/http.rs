@@ -1,4 +1,4 @@
-//! A small HTTP/1.1 server: hyper on glommio's streams, for health, discovery, admin and metrics.
+//! A small HTTP/1.1 server: hyper on the executor's streams, for health, discovery, admin and metrics.
 //!
 //! It runs on the control executor, away from the data path. A port has a bound on its connections, a request a bound on its
 //! size and time, so that nobody can hold the port by being slow: a newcomer takes the place of whoever waits longest. Answers
@@ -12,7 +12,6 @@ mod telling;
 mod wire;
 
 use std::cell::Cell;
-use std::io::Write;
 use std::net::{SocketAddr, TcpListener};
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
@@ -20,15 +19,14 @@ use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use bytes::Bytes;
-use glommio::net::TcpStream;
-use glommio::timer::sleep;
 use rollcall_core::limits;
 use socket2::SockRef;
 
-use crate::executor::rt::spawn;
+use crate::executor::rt::{sleep, spawn};
 use crate::listener::bind_alone;
+use crate::runtime::{self, TcpStream};
 use crate::seldom::Seldom;
-use crate::stream::{accepting_socket, canonical, handle_of, shut_down};
+use crate::stream::{canonical, shut_down};
 use crate::tls::PortTls;
 
 use connection::Origin;
@@ -218,7 +216,7 @@ impl HttpServer {
         service: impl Service,
     ) -> io::Result<Self> {
         let ports = listeners.iter().map(|listener| {
-            let socket = listener.socket.try_clone()?;
+            let socket = runtime::TcpListener::from_std(listener.socket.try_clone()?)?;
             Ok((socket, listener.tls.clone()))
         });
         let ports: Vec<_> = ports.collect::<io::Result<_>>()?;
@@ -227,8 +225,7 @@ impl HttpServer {
             accepting: Cell::new(ports.len()),
         });
         let service = Rc::new(service);
-        for (socket, tls) in ports {
-            let accepting = accepting_socket(socket);
+        for (accepting, tls) in ports {
             spawn(accept_all(
                 accepting,
                 tls,
@@ -275,7 +272,7 @@ impl HttpServer {
         let cut = self.connections();
         self.shared.places.stop(Stop::AtOnce);
         while self.connections() > 0 {
-            glommio::executor().yield_task_queue_now().await;
+            runtime::yield_to_io().await;
         }
         cut
     }
@@ -295,7 +292,7 @@ impl fmt::Debug for HttpServer {
 
 /// Accepts until the server stops. There is one such task per listener and its pending accept is never dropped.
 async fn accept_all<S: Service>(
-    listener: glommio::net::TcpListener,
+    listener: runtime::TcpListener,
     tls: Option<PortTls>,
     shared: Rc<Shared>,
     service: Rc<S>,
@@ -330,7 +327,7 @@ async fn accept_all<S: Service>(
         let progress = Rc::new(Progress::new());
         let Some(place) = places.take(origin.peer.ip(), &progress) else {
             if let Some(unsaid) = refusals.pass() {
-                tracing::warn!(%peer, %local, unsaid, "HTTP connection refused, all places are at work");
+                tracing::warn!(%peer, %local, unsaid, "HTTP connection refused: connection limit reached");
             }
             refuse(stream);
             continue;
@@ -342,7 +339,7 @@ async fn accept_all<S: Service>(
             Rc::clone(&service),
         ));
         // Whoever made room gives its place and descriptor back before the next is accepted.
-        glommio::executor().yield_task_queue_now().await;
+        runtime::yield_to_io().await;
     }
     shared.accepting.set(shared.accepting.get() - 1);
 }
@@ -373,9 +370,9 @@ x-content-type-options: nosniff\r\nconnection: close\r\n\r\n\
 
 /// Says that the port is full, as far as the socket takes it at once, and closes.
 fn refuse(stream: TcpStream) {
-    let handle = handle_of(&stream);
     // A fresh socket has room for this; if not, the close alone has to say it.
-    let _ = handle.and_then(|mut handle| handle.write_all(REFUSAL));
+    let _ =
+        SockRef::from(&stream).send_with_flags(REFUSAL, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL);
     shut_down(&stream, std::net::Shutdown::Both);
 }
 

@@ -1,4 +1,4 @@
-//! How it moves: the only crate that knows glommio and io_uring.
+//! I/O for Rollcall: the only crate that knows the async runtime, io_uring and epoll.
 //!
 //! A process starts with [`probe`] and [`executor`]: one pinned executor per core and one control executor. Each core runs one loop
 //! (`examples/echo_server.rs` shows it whole): [`net`] gives it the frames of its connections, [`mesh`] the messages of other cores, and when
@@ -12,7 +12,7 @@
 //! 3. Memory that the kernel may touch is owned by the transport until the kernel said that it is done.
 //! 4. Only [`clock`] reads a clock.
 
-mod alarm;
+pub mod allocator;
 mod cgroup;
 pub mod clock;
 pub mod datagrams;
@@ -25,11 +25,13 @@ pub mod http;
 pub mod interfaces;
 pub mod links;
 pub mod listener;
+mod locked_memory;
 pub mod mesh;
 pub mod net;
 pub mod probe;
 pub mod raft_runtime;
 pub mod reach;
+mod runtime;
 pub mod seldom;
 pub mod signal;
 mod stream;

@@ -97,7 +97,7 @@ impl fmt::Display for ListenError {
                 )
             }
             Self::Kernel { address, error } => {
-                write!(f, "{address} cannot be listened on: {error}")
+                write!(f, "cannot listen on {address}: {error}")
             }
         }
     }
@@ -120,7 +120,7 @@ impl ListenError {
 pub fn bind_all(address: SocketAddr, cores: usize) -> Result<Listening, ListenError> {
     let refused = |error| ListenError::new(address, error);
     let _lock = (address.port() != 0)
-        .then(|| PortLock::take(address.port()))
+        .then(|| lock_port(address.port()))
         .transpose()
         .map_err(refused)?;
     if address.port() != 0 {
@@ -225,17 +225,15 @@ fn local_address(socket: &Socket) -> io::Result<SocketAddr> {
         .ok_or_else(|| ErrorKind::AddrNotAvailable.into())
 }
 
-/// Held while a port is probed and bound; the name is free again when it is dropped, or its process ends.
-struct PortLock {
-    _socket: unix::UnixDatagram,
+/// Takes a named lock that all Rollcall processes of this network namespace share. Dropping the socket releases it, and so does a crash.
+pub(crate) fn take_host_lock(name: &str, timeout: Duration) -> io::Result<unix::UnixDatagram> {
+    let name = unix::SocketAddr::from_abstract_name(format!("rollcall/{name}"))?;
+    patiently(timeout, || unix::UnixDatagram::bind_addr(&name))
 }
 
-impl PortLock {
-    fn take(port: u16) -> io::Result<Self> {
-        let name = unix::SocketAddr::from_abstract_name(format!("rollcall/port/{port}"))?;
-        let socket = patiently(LOCK_PATIENCE, || unix::UnixDatagram::bind_addr(&name))?;
-        Ok(Self { _socket: socket })
-    }
+/// Held while a port is probed and bound.
+fn lock_port(port: u16) -> io::Result<unix::UnixDatagram> {
+    take_host_lock(&format!("port/{port}"), LOCK_PATIENCE)
 }
 
 /// Tries again while the address is in use, so long.

@@ -149,11 +149,7 @@ impl<F: Framing> Net<F> {
             TransportKind::Ring => {
                 Box::new(NetRing::new(listeners, ringer.descriptor(), &settings)?)
             }
-            TransportKind::Plain => Box::new(PlainSockets::new(
-                listeners,
-                ringer.descriptor(),
-                &settings,
-            )?),
+            TransportKind::Plain => Box::new(PlainSockets::new(listeners, ringer, &settings)?),
         };
         transport.accept(true);
         Ok(Self::over(transport, core, admission, settings))

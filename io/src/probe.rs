@@ -1,32 +1,66 @@
-//! Whether this host lets io_uring be used, found out by using it: a refusal is one line that says what to do.
+//! Selects the runtime and the network transport of a process, by trying what the host allows.
 
 use std::fmt;
 use std::fs;
 use std::io;
+use std::sync::OnceLock;
 
-use io_uring::IoUring;
+use io_uring::{IoUring, Probe, opcode};
 
-use crate::net::TransportKind;
-use crate::net::build_ring;
+use crate::locked_memory::{self, Fit, RingSizes, Shortage};
+use crate::net::{TransportKind, build_ring};
+use crate::runtime::Runtime;
+
+static SELECTED: OnceLock<Runtime> = OnceLock::new();
+
+/// Which runtime the configuration asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Preference {
+    /// io_uring if it is usable, else epoll.
+    Auto,
+    /// io_uring, or an error.
+    IoUring,
+    /// epoll. No io_uring system call is made.
+    Epoll,
+}
 
 /// What the host offers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Host {
-    /// The transport to use.
+    /// The fastest transport of the selected runtime.
     pub transport: TransportKind,
-    /// Why it is not the ring, if it is not.
+    /// Why the ring transport is not available although io_uring is.
     pub ring_refused: Option<String>,
 }
 
-/// What keeps this host from running the product.
+/// The outcome of [`select`]. Keep it until all executors and their rings exist: it may hold a lock for that.
+#[derive(Debug)]
+pub struct Selection {
+    /// The transport.
+    pub host: Host,
+    /// Why [`Preference::Auto`] fell back to epoll.
+    pub fallback_reason: Option<HostError>,
+    fit: Option<Fit>,
+}
+
+/// Why io_uring cannot be used. The message says how to get it.
 #[derive(Debug)]
 pub enum HostError {
-    /// The call is not there: the kernel was built without it, is older than it, or a sandbox answers in its place.
+    /// The system call is missing: the kernel was built without it, or a sandbox hides it.
     NoIoUring,
-    /// io_uring is switched off or forbidden.
+    /// io_uring is disabled or forbidden.
     IoUringForbidden {
         /// Value of the sysctl `kernel.io_uring_disabled`, if there is one.
         disabled: Option<u32>,
+    },
+    /// The kernel's io_uring lacks operations that glommio needs.
+    KernelTooOld,
+    /// The smallest rings do not fit into the locked memory that is free.
+    TooLittleLockedMemory {
+        /// The limit, which all processes of the user share.
+        limit_bytes: u64,
+        /// What the smallest rings need.
+        needed_bytes: u64,
     },
     /// io_uring fails in another way.
     IoUringFails(io::Error),
@@ -35,23 +69,32 @@ pub enum HostError {
 impl fmt::Display for HostError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoIoUring => write!(
-                f,
-                "there is no io_uring here: the kernel was built without it (CONFIG_IO_URING), or a sandbox such as gVisor or a seccomp \
-                 profile stands in its place; 5.8 has all that is needed, 6.1 is recommended"
+            Self::NoIoUring => f.write_str(
+                "io_uring is not available: use a kernel built with CONFIG_IO_URING, outside a sandbox (such as gVisor) or seccomp \
+                 profile that hides it",
             ),
             Self::IoUringForbidden {
                 disabled: Some(value @ 1..),
-            } => {
-                write!(
-                    f,
-                    "io_uring is switched off: kernel.io_uring_disabled is {value}, set it to 0 (sysctl)"
-                )
-            }
-            Self::IoUringForbidden { .. } => write!(
+            } => write!(
                 f,
+                "io_uring is disabled: the sysctl kernel.io_uring_disabled is {value}; set it to 0"
+            ),
+            Self::IoUringForbidden { .. } => f.write_str(
                 "io_uring is forbidden, most likely by the container's seccomp profile: allow io_uring_setup, io_uring_enter and \
-                 io_uring_register (docker: --security-opt seccomp=<profile>)"
+                 io_uring_register (docker: --security-opt seccomp=<profile>)",
+            ),
+            Self::KernelTooOld => f.write_str(
+                "this kernel's io_uring is too old: use Linux 5.8 or later, or 6.1 or later for full speed",
+            ),
+            Self::TooLittleLockedMemory {
+                limit_bytes,
+                needed_bytes,
+            } => write!(
+                f,
+                "io_uring needs {} KiB of free locked memory, and all processes of this user share a limit of {} KiB: raise it \
+                 (ulimit -l, LimitMEMLOCK= in the systemd unit) or use fewer cores",
+                needed_bytes >> 10,
+                limit_bytes >> 10
             ),
             Self::IoUringFails(error) => write!(f, "io_uring cannot be used: {error}"),
         }
@@ -60,27 +103,98 @@ impl fmt::Display for HostError {
 
 impl std::error::Error for HostError {}
 
-/// Tries io_uring and picks the transport. Say `Host::ring_refused` in the log if it is set.
-pub fn probe() -> Result<Host, HostError> {
-    try_io_uring()?;
-    let ring_refused = build_ring(8, 32)
-        .err()
-        .map(|error| format!("the ring transport needs Linux 6.1: {error}"));
-    let transport = if ring_refused.is_some() {
-        TransportKind::Plain
-    } else {
-        TransportKind::Ring
+impl From<Shortage> for HostError {
+    fn from(shortage: Shortage) -> Self {
+        Self::TooLittleLockedMemory {
+            limit_bytes: shortage.limit_bytes,
+            needed_bytes: shortage.needed_bytes,
+        }
+    }
+}
+
+impl Selection {
+    /// Whether the rings are smaller than usual, to fit the locked-memory limit.
+    pub fn has_reduced_rings(&self) -> bool {
+        let is_reduced = |fit: &Fit| fit.sizes != RingSizes::FULL;
+        self.fit.as_ref().is_some_and(is_reduced)
+    }
+}
+
+/// Selects the runtime for a process with so many data cores. Call it once, before the first executor starts.
+pub fn select(preference: Preference, cores: usize) -> Result<Selection, HostError> {
+    let (fit, fallback_reason) = match preference {
+        Preference::Epoll => (None, None),
+        Preference::IoUring => (Some(try_io_uring(cores)?), None),
+        Preference::Auto => match try_io_uring(cores) {
+            Ok(fit) => (Some(fit), None),
+            Err(reason) => (None, Some(reason)),
+        },
     };
-    Ok(Host {
-        transport,
-        ring_refused,
+    let runtime = *SELECTED.get_or_init(|| runtime_of(fit.as_ref()));
+    Ok(Selection {
+        host: match runtime {
+            Runtime::IoUring(_) => host_with(build_ring(8, 32).map(drop)),
+            Runtime::Epoll => Host {
+                transport: TransportKind::Plain,
+                ring_refused: None,
+            },
+        },
+        fallback_reason,
+        fit,
     })
 }
 
-fn try_io_uring() -> Result<(), HostError> {
-    match IoUring::new(8) {
-        Ok(_) => Ok(()),
-        Err(error) => Err(explain(error, io_uring_disabled())),
+/// Selects io_uring for a small program, such as an example.
+pub fn probe() -> Result<Host, HostError> {
+    select(Preference::IoUring, 1).map(|selection| selection.host)
+}
+
+/// The runtime of this process. Without a call of [`select`], it is chosen as for one core.
+pub(crate) fn selected() -> Runtime {
+    *SELECTED.get_or_init(|| runtime_of(try_io_uring(1).ok().as_ref()))
+}
+
+fn runtime_of(fit: Option<&Fit>) -> Runtime {
+    fit.map_or(Runtime::Epoll, |fit| Runtime::IoUring(fit.sizes))
+}
+
+fn host_with(network_ring: io::Result<()>) -> Host {
+    match network_ring {
+        Ok(()) => Host {
+            transport: TransportKind::Ring,
+            ring_refused: None,
+        },
+        Err(error) => Host {
+            transport: TransportKind::Plain,
+            ring_refused: Some(format!("the ring transport needs Linux 6.1: {error}")),
+        },
+    }
+}
+
+fn try_io_uring(cores: usize) -> Result<Fit, HostError> {
+    let check = || check_system_calls().map_err(|error| explain(error, io_uring_disabled()));
+    let is_out_of_memory = |error: &HostError| matches!(error, HostError::IoUringFails(error) if error.kind() == io::ErrorKind::OutOfMemory);
+    let checked = check();
+    if checked.as_ref().is_err_and(is_out_of_memory) {
+        // `fit` either reports the shortage with its numbers, or waits until memory is free.
+        let fit = locked_memory::fit(cores)?;
+        return check().map(|()| fit);
+    }
+    checked?;
+    Ok(locked_memory::fit(cores)?)
+}
+
+/// Makes each of the three system calls, because a filter may refuse any of them and glommio would panic or exit.
+fn check_system_calls() -> io::Result<()> {
+    let ring = IoUring::new(1)?;
+    ring.submit()?;
+    let mut operations = Probe::new();
+    let probed = ring.submitter().register_probe(&mut operations);
+    match probed {
+        // `tee` came with Linux 5.8, and the probe itself with 5.6.
+        Ok(()) if operations.is_supported(opcode::Tee::CODE) => Ok(()),
+        Err(error) if error.raw_os_error() != Some(libc::EINVAL) => Err(error),
+        _ => Err(io::Error::from_raw_os_error(libc::EOPNOTSUPP)),
     }
 }
 
@@ -88,6 +202,7 @@ fn explain(error: io::Error, disabled: Option<u32>) -> HostError {
     match error.raw_os_error() {
         Some(libc::ENOSYS) => HostError::NoIoUring,
         Some(libc::EPERM | libc::EACCES) => HostError::IoUringForbidden { disabled },
+        Some(libc::EOPNOTSUPP) => HostError::KernelTooOld,
         _ => HostError::IoUringFails(error),
     }
 }
@@ -106,31 +221,34 @@ mod tests {
 
     #[test]
     fn a_host_that_runs_the_tests_runs_the_product() {
-        let host = probe().expect("a usable host");
+        let runtime = selected();
+
+        let Selection { host, .. } = select(Preference::Auto, 1).expect("a usable host");
 
         assert_eq!(
             host.transport == TransportKind::Ring,
-            host.ring_refused.is_none()
+            runtime != Runtime::Epoll && host.ring_refused.is_none()
         );
     }
 
     #[test]
+    fn an_older_kernel_runs_the_plain_transport() {
+        let host = host_with(Err(io::Error::from_raw_os_error(libc::EINVAL)));
+
+        assert_eq!(host.transport, TransportKind::Plain);
+        assert!(host.ring_refused.is_some_and(|why| why.contains("6.1")));
+    }
+
+    #[test]
     fn what_forbids_io_uring_is_told_apart() {
-        let forbidden = || io::Error::from_raw_os_error(libc::EPERM);
+        let message =
+            |errno, disabled| explain(io::Error::from_raw_os_error(errno), disabled).to_string();
 
-        let switched_off = explain(forbidden(), Some(2)).to_string();
-        let filtered = explain(forbidden(), Some(0)).to_string();
-        let unknown = explain(io::Error::from_raw_os_error(libc::ENOSYS), None).to_string();
-
-        assert!(
-            switched_off.contains("io_uring_disabled is 2"),
-            "{switched_off}"
-        );
-        assert!(filtered.contains("seccomp"), "{filtered}");
-        assert!(
-            unknown.contains("no io_uring") && unknown.contains("seccomp"),
-            "{unknown}"
-        );
-        assert!(!unknown.contains("too old"), "{unknown}");
+        assert!(message(libc::EPERM, Some(2)).contains("io_uring_disabled is 2"));
+        assert!(message(libc::EPERM, Some(0)).contains("seccomp"));
+        assert!(message(libc::EOPNOTSUPP, None).contains("5.8"));
+        let missing = message(libc::ENOSYS, None);
+        assert!(missing.contains("not available") && missing.contains("seccomp"));
+        assert!(!missing.contains("too old"), "{missing}");
     }
 }

@@ -8,16 +8,19 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use glommio::task;
-use glommio::timer::Timer;
 use openraft::{AsyncRuntime, TokioInstant, TokioRuntime};
+
+use crate::runtime::{self, Timer};
 
 /// The runtime of whoever calls: an executor of ours must be running on this thread.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct GlommioRuntime;
+pub struct ExecutorRuntime;
+
+/// Another name for [`ExecutorRuntime`], for compatibility.
+pub use ExecutorRuntime as GlommioRuntime;
 
 /// A task that goes on when its handle is dropped.
-pub struct JoinHandle<T>(task::JoinHandle<T>);
+pub struct JoinHandle<T>(runtime::JoinHandle<T>);
 
 /// The task was ended together with its executor.
 #[derive(Debug)]
@@ -45,7 +48,7 @@ impl Future for Sleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        Pin::new(&mut self.0).poll(cx).map(drop)
+        Pin::new(&mut self.0).poll(cx)
     }
 }
 
@@ -84,7 +87,7 @@ impl<F: Future, S: Future<Output = ()> + Unpin> Future for Timeout<F, S> {
     }
 }
 
-impl AsyncRuntime for GlommioRuntime {
+impl AsyncRuntime for ExecutorRuntime {
     type JoinError = Cancelled;
     type JoinHandle<T: 'static> = JoinHandle<T>;
     type Sleep = Sleep;
@@ -102,10 +105,7 @@ impl AsyncRuntime for GlommioRuntime {
         T: Future + 'static,
         T::Output: 'static,
     {
-        let queue = glommio::executor().current_task_queue();
-        let task =
-            glommio::spawn_local_into(future, queue).expect("the queue of the running task exists");
-        JoinHandle(task.detach())
+        JoinHandle(runtime::spawn(future))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -161,9 +161,9 @@ mod tests {
     fn a_task_starts_after_its_spawner_and_outlives_its_handle() {
         let (order, answer) = on_an_executor(|| async {
             let order = Rc::new(RefCell::new(Vec::new()));
-            let (sender, receiver) = GlommioRuntime::oneshot();
+            let (sender, receiver) = ExecutorRuntime::oneshot();
             let seen = Rc::clone(&order);
-            drop(GlommioRuntime::spawn(async move {
+            drop(ExecutorRuntime::spawn(async move {
                 seen.borrow_mut().push("task");
                 sender.send(7).expect("somebody waits");
             }));
@@ -178,7 +178,7 @@ mod tests {
 
     #[test]
     fn a_handle_gives_the_result_of_its_task() {
-        let result = on_an_executor(|| GlommioRuntime::spawn(async { "done" }));
+        let result = on_an_executor(|| ExecutorRuntime::spawn(async { "done" }));
 
         assert_eq!(result.expect("a task that ended"), "done");
     }
@@ -186,10 +186,10 @@ mod tests {
     #[test]
     fn an_answer_that_nobody_gives_is_an_error_and_one_that_nobody_awaits_comes_back() {
         let (dropped, sender) = on_an_executor(|| async {
-            let (sender, receiver) = GlommioRuntime::oneshot::<u8>();
+            let (sender, receiver) = ExecutorRuntime::oneshot::<u8>();
             drop(sender);
             let dropped = receiver.await;
-            (dropped, GlommioRuntime::oneshot::<u8>().0)
+            (dropped, ExecutorRuntime::oneshot::<u8>().0)
         });
 
         assert!(dropped.is_err());
@@ -200,11 +200,11 @@ mod tests {
     fn a_sleep_never_ends_early_and_one_until_the_past_at_once() {
         let (slept, late) = on_an_executor(|| async {
             let begun = TokioInstant::now();
-            GlommioRuntime::sleep(Duration::from_millis(20)).await;
+            ExecutorRuntime::sleep(Duration::from_millis(20)).await;
             let slept = begun.elapsed();
-            GlommioRuntime::sleep_until(begun + Duration::from_millis(30)).await;
+            ExecutorRuntime::sleep_until(begun + Duration::from_millis(30)).await;
             let both = begun.elapsed();
-            GlommioRuntime::sleep_until(begun).await;
+            ExecutorRuntime::sleep_until(begun).await;
             (slept, both)
         });
 
@@ -217,8 +217,8 @@ mod tests {
         let (ready_late, never) = on_an_executor(|| async {
             let past = TokioInstant::now();
             rt::sleep(Duration::from_millis(1)).await;
-            let ready_late = GlommioRuntime::timeout_at(past, ready(1)).await;
-            let never = GlommioRuntime::timeout(Duration::from_millis(5), pending::<()>()).await;
+            let ready_late = ExecutorRuntime::timeout_at(past, ready(1)).await;
+            let never = ExecutorRuntime::timeout(Duration::from_millis(5), pending::<()>()).await;
             (ready_late.ok(), never.is_err())
         });
 
@@ -232,8 +232,8 @@ mod tests {
             let order = Rc::new(RefCell::new(Vec::new()));
             let tasks = [30, 10, 20].map(|after| {
                 let seen = Rc::clone(&order);
-                GlommioRuntime::spawn(async move {
-                    GlommioRuntime::sleep(Duration::from_millis(after)).await;
+                ExecutorRuntime::spawn(async move {
+                    ExecutorRuntime::sleep(Duration::from_millis(after)).await;
                     seen.borrow_mut().push(after);
                 })
             });
@@ -249,7 +249,7 @@ mod tests {
     #[test]
     fn another_thread_may_answer() {
         let answer = on_an_executor(|| async {
-            let (sender, receiver) = GlommioRuntime::oneshot();
+            let (sender, receiver) = ExecutorRuntime::oneshot();
             let thread = std::thread::spawn(move || sender.send(5));
             let answer = receiver.await;
             thread

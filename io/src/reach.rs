@@ -4,9 +4,8 @@ use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
-use glommio::net::TcpStream;
-
 use crate::executor::rt;
+use crate::runtime::TcpStream;
 use crate::tls::Trust;
 use crate::wire::Wire;
 
@@ -39,7 +38,7 @@ pub async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
     }
     let name = address.to_owned();
     let resolved = rt::on_thread(move || name.to_socket_addrs().map(Vec::from_iter)).await;
-    let not_done = || io::Error::other("its name was not looked up");
+    let not_done = || io::Error::other("the host name lookup failed");
     resolved.unwrap_or_else(|| Err(not_done()))
 }
 
@@ -50,7 +49,7 @@ pub struct Dialled(Wire);
 impl Dialled {
     /// To the first of those who are called `host:port` that takes it within so long.
     pub async fn to(address: &str, within: Duration) -> io::Result<Self> {
-        let mut last = io::Error::new(ErrorKind::NotFound, "its name has no address");
+        let mut last = io::Error::new(ErrorKind::NotFound, "the host name has no address");
         for address in resolve(address).await? {
             match TcpStream::connect_timeout(address, within).await {
                 Ok(stream) => {
@@ -58,7 +57,7 @@ impl Dialled {
                     stream.set_nodelay(true)?;
                     return Ok(Self(Wire::new(stream)));
                 }
-                Err(error) => last = error.into(),
+                Err(error) => last = error,
             }
         }
         Err(last)
@@ -69,7 +68,8 @@ impl Dialled {
         let (trust, host) = (trust.clone(), host.to_owned());
         // Files are read for it.
         let tls = rt::on_thread(move || trust.connection(&host)).await;
-        let tls = tls.unwrap_or_else(|| Err(io::Error::other("its files were not read")))?;
+        let tls =
+            tls.unwrap_or_else(|| Err(io::Error::other("the TLS files could not be read")))?;
         self.0.greet(tls.into(), &mut Vec::new()).await
     }
 

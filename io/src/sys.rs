@@ -6,9 +6,10 @@
     reason = "thin wrappers around system calls; each states why its arguments are valid"
 )]
 
+use std::ffi::CStr;
 use std::fs::File;
 use std::io;
-use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 use std::ptr::NonNull;
 use std::time::Duration;
 
@@ -144,11 +145,6 @@ impl Epoll {
         owned(unsafe { libc::epoll_create1(libc::EPOLL_CLOEXEC) }).map(Self)
     }
 
-    /// The descriptor behind it: readable while anything is ready.
-    pub(crate) fn as_raw_fd(&self) -> RawFd {
-        self.0.as_raw_fd()
-    }
-
     /// Starts watching.
     pub(crate) fn add(&self, fd: BorrowedFd<'_>, events: u32, data: u64) -> io::Result<()> {
         self.control(libc::EPOLL_CTL_ADD, fd, events, data)
@@ -195,6 +191,83 @@ impl Epoll {
     }
 }
 
+impl AsFd for Epoll {
+    /// The descriptor is readable while any event is ready.
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.0.as_fd()
+    }
+}
+
+/// Whether a read would return at once. True if the kernel cannot tell.
+pub(crate) fn is_readable(fd: BorrowedFd<'_>) -> bool {
+    let mut entry = libc::pollfd {
+        fd: fd.as_raw_fd(),
+        events: libc::POLLIN,
+        revents: 0,
+    };
+    // SAFETY: the kernel reads and writes the one entry, which lives across the call.
+    unsafe { libc::poll(&raw mut entry, 1, 0) != 0 }
+}
+
+/// Makes reads and writes return at once, also through duplicates of the descriptor.
+pub(crate) fn set_nonblocking(fd: BorrowedFd<'_>) -> io::Result<()> {
+    // SAFETY: takes no pointers.
+    check(unsafe { libc::fcntl(fd.as_raw_fd(), libc::F_SETFL, libc::O_NONBLOCK) }).map(drop)
+}
+
+/// Opens a file of `directory` for writing, and creates it if it is missing.
+pub(crate) fn create_at(directory: &File, name: &CStr, mode: u32) -> io::Result<File> {
+    let flags = libc::O_WRONLY | libc::O_CREAT | libc::O_CLOEXEC;
+    // SAFETY: `name` is terminated and lives across the call.
+    owned(unsafe { libc::openat(directory.as_raw_fd(), name.as_ptr(), flags, mode) })
+        .map(File::from)
+}
+
+/// Reserves disk space without changing the file's length.
+pub(crate) fn allocate(file: &File, at: u64, bytes: u64) -> io::Result<()> {
+    let [at, bytes] = [at, bytes].map(|n| libc::off_t::try_from(n).unwrap_or(libc::off_t::MAX));
+    // SAFETY: takes no pointers.
+    check(unsafe { libc::fallocate(file.as_raw_fd(), libc::FALLOC_FL_KEEP_SIZE, at, bytes) })
+        .map(drop)
+}
+
+/// The soft limit of locked memory in bytes; `u64::MAX` if there is none.
+pub(crate) fn locked_memory_limit() -> u64 {
+    locked_memory_limits().rlim_cur
+}
+
+/// Sets the soft limit of locked memory.
+pub(crate) fn set_locked_memory_limit(bytes: u64) -> io::Result<()> {
+    let limits = libc::rlimit {
+        rlim_cur: bytes,
+        ..locked_memory_limits()
+    };
+    // SAFETY: `limits` lives across the call.
+    check(unsafe { libc::setrlimit(libc::RLIMIT_MEMLOCK, &limits) }).map(drop)
+}
+
+fn locked_memory_limits() -> libc::rlimit {
+    let mut limits = libc::rlimit {
+        rlim_cur: 0,
+        rlim_max: 0,
+    };
+    // SAFETY: the kernel fills in `limits`, which is ours. If it fails, they stay zero.
+    unsafe { libc::getrlimit(libc::RLIMIT_MEMLOCK, &raw mut limits) };
+    limits
+}
+
+/// The size of a memory page.
+pub(crate) fn page_bytes() -> u64 {
+    // SAFETY: takes no pointers.
+    u64::try_from(unsafe { libc::sysconf(libc::_SC_PAGESIZE) }).unwrap_or(4096)
+}
+
+/// The real user id of this process.
+pub(crate) fn user_id() -> u32 {
+    // SAFETY: takes no pointers and cannot fail.
+    unsafe { libc::getuid() }
+}
+
 /// Zeroed pages of our own, aligned to a page, for memory that the kernel writes to.
 pub(crate) struct Pages {
     start: NonNull<u8>,
@@ -230,6 +303,12 @@ impl Pages {
         self.bytes
     }
 
+    /// Keeps them out of transparent huge pages. Call it before they are touched.
+    pub(crate) fn avoid_huge_pages(&self) {
+        // SAFETY: advice about our own mapping. It fails only on a kernel that has no huge pages.
+        unsafe { libc::madvise(self.start().cast(), self.bytes, libc::MADV_NOHUGEPAGE) };
+    }
+
     /// Keeps them mapped for ever.
     pub(crate) fn leak(&mut self) {
         self.is_leaked = true;
@@ -251,6 +330,18 @@ pub(crate) fn register_membarrier() {
     const REGISTER_PRIVATE_EXPEDITED: libc::c_int = 1 << 4;
     // SAFETY: takes no pointers. A kernel that knows no membarrier says so, and glommio finds another way.
     unsafe { libc::syscall(libc::SYS_membarrier, REGISTER_PRIVATE_EXPEDITED, 0, 0) };
+}
+
+/// Restricts this thread to these CPUs, which come from [`allowed_cpus`].
+pub(crate) fn set_allowed_cpus(cpus: &[usize]) -> io::Result<()> {
+    // SAFETY: a set of zeroes is an empty set.
+    let mut set: libc::cpu_set_t = unsafe { std::mem::zeroed() };
+    for &cpu in cpus {
+        // SAFETY: `allowed_cpus` returns only numbers below the size of the set.
+        unsafe { libc::CPU_SET(cpu, &mut set) };
+    }
+    // SAFETY: the kernel reads at most the given size of `set`.
+    check(unsafe { libc::sched_setaffinity(0, size_of::<libc::cpu_set_t>(), &set) }).map(drop)
 }
 
 /// The CPUs on which this thread may run.

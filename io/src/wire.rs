@@ -3,15 +3,16 @@
 use std::cell::RefCell;
 use std::io::{self, Read, Write};
 use std::net::Shutdown;
+use std::os::fd::AsFd;
 
-use glommio::net::TcpStream;
 use rustls::Connection;
 use socket2::SockRef;
 
 use rollcall_core::limits;
 use rollcall_core::link::{Frame, Identity, Kind, Reason, TlsFault};
 
-use crate::stream::{self, handle_of, shut_down};
+use crate::runtime::TcpStream;
+use crate::stream::{self, shut_down};
 use crate::tls::Names;
 
 /// Begins every record of TLS that greets: what it is, and the version. As the length of a frame it would be above that of any hello.
@@ -134,15 +135,12 @@ impl Wire {
     /// What every connection between nodes has, whoever dialled. Where the kernel knows one of them not, keepalive of ours does.
     pub(crate) fn tune(&self) {
         let socket = self.socket.borrow();
-        let Ok(handle) = handle_of(&socket) else {
-            return;
-        };
-        let socket = SockRef::from(&*handle);
+        let socket = SockRef::from(&*socket);
         let tuned = socket.set_tcp_nodelay(true);
         if let Err(error) =
             tuned.and_then(|()| socket.set_tcp_user_timeout(Some(limits::LINK_STUCK_MAX)))
         {
-            tracing::debug!(%error, "a link without its socket options");
+            tracing::debug!(%error, "cannot set socket options on a peer link");
         }
     }
 
@@ -161,7 +159,7 @@ impl Wire {
     /// Takes it off this executor, for another to go on with; what is said here from now on is lost.
     pub(crate) fn unplug(&self) -> io::Result<Unplugged> {
         Ok(Unplugged {
-            socket: handle_of(&self.socket.borrow())?.try_clone()?,
+            socket: self.socket.borrow().as_fd().try_clone_to_owned()?.into(),
             tls: self.tls.take(),
         })
     }
@@ -174,11 +172,11 @@ impl Wire {
 
 impl Unplugged {
     /// Goes on with it on this executor.
-    pub(crate) fn plug(self) -> Wire {
-        Wire {
-            socket: RefCell::new(stream::connected_socket(self.socket)),
+    pub(crate) fn plug(self) -> io::Result<Wire> {
+        Ok(Wire {
+            socket: RefCell::new(TcpStream::from_std(self.socket)?),
             tls: RefCell::new(self.tls),
-        }
+        })
     }
 
     /// As [`Wire::refuse`], as far as the socket takes it at once.

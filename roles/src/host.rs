@@ -1,22 +1,17 @@
-//! Whether this machine can run a node: kernel, descriptors, locked memory.
+//! Checks the host before a node starts, raises its resource limits, and selects the runtime.
 //!
-//! Found out before anything starts, so that an operator reads one line that says what to do. What only an attempt can
-//! tell, io_uring that is switched off or forbidden, or a port that is taken, the start itself reports.
+//! An operator gets one line that says what to change.
 
 use std::fmt;
 
 use rollcall_core::limits;
 use rollcall_io::executor::available_cpus;
+use rollcall_io::net::TransportKind;
+use rollcall_io::probe::{self, Preference, Selection};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::config::{Config, Cores};
+use crate::config::{Config, Cores, NodeConfig, Runtime, Transport};
 
-/// Oldest kernel whose io_uring the executors can use.
-const KERNEL_MIN: Kernel = Kernel { major: 5, minor: 8 };
-/// Oldest kernel with all that the network ring needs.
-const KERNEL_FOR_RING: Kernel = Kernel { major: 6, minor: 1 };
-/// Memory that one executor must be able to lock; the runtime refuses to start below it.
-const LOCKED_BYTES_MIN: u64 = 512 << 10;
 /// Descriptors of a node beside its cores: the control executor, HTTP listeners, operators' data, the log.
 const DESCRIPTORS_OF_NODE: u64 = 64;
 /// Descriptors of a core: 13 for its rings, listener and bell, and what its journal opens while a snapshot replaces its log.
@@ -29,13 +24,12 @@ const HTTP_PORTS: u64 = 3;
 const DESCRIPTORS_MIN: u64 = 1024;
 
 /// What this machine lacks, and what to do about it.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub enum HostError {
-    /// The kernel has no usable io_uring.
-    KernelTooOld {
-        /// What runs here.
-        release: String,
-    },
+    /// The configuration requires io_uring, and the host does not allow it.
+    IoUring(probe::HostError),
+    /// The configuration requires the ring transport, and the kernel lacks it.
+    RingTransport(String),
     /// The limit of open files is too low.
     TooFewDescriptors {
         /// The hard limit.
@@ -43,29 +37,22 @@ pub enum HostError {
         /// What these cores need at least.
         needed: u64,
     },
-    /// The limit of locked memory is too low.
-    TooLittleLockedMemory {
-        /// The hard limit in bytes.
-        have: u64,
-    },
 }
 
 impl fmt::Display for HostError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::KernelTooOld { release } => {
-                write!(
-                    f,
-                    "Linux {release} is too old: {KERNEL_MIN} or later is needed, {KERNEL_FOR_RING} for full speed"
-                )
-            }
+            Self::IoUring(error) => write!(
+                f,
+                "{error}; or set [node] runtime and transport to \"auto\" to run without it"
+            ),
+            Self::RingTransport(reason) => write!(
+                f,
+                "{reason}; set [node] transport = \"auto\" to run without it"
+            ),
             Self::TooFewDescriptors { have, needed } => write!(
                 f,
                 "limit of {have} open files is too low: {needed} or more are needed (ulimit -Hn, LimitNOFILE= of the unit)"
-            ),
-            Self::TooLittleLockedMemory { have } => write!(
-                f,
-                "limit of {have} bytes of locked memory is too low: {LOCKED_BYTES_MIN} or more are needed (ulimit -Hl, LimitMEMLOCK= of the unit)"
             ),
         }
     }
@@ -76,22 +63,16 @@ impl std::error::Error for HostError {}
 /// What was found out about this machine; limits are the hard ones.
 #[derive(Clone, Debug)]
 struct Host {
-    release: String,
     descriptors: u64,
-    locked_bytes: u64,
     /// Data cores that will run on it.
     cores: u64,
 }
 
 /// Checks this machine, raises its soft limits to the hard ones, and lowers `connections_max` to what the descriptors allow.
 pub fn prepare(config: &mut Config) -> Result<(), HostError> {
+    raise(Resource::Memlock);
     let host = Host {
-        release: rustix::system::uname()
-            .release()
-            .to_string_lossy()
-            .into_owned(),
         descriptors: raise(Resource::Nofile),
-        locked_bytes: raise(Resource::Memlock),
         cores: match config.node.cores {
             Cores::All => available_cpus().count() as u64,
             Cores::Count(count) => count.get().into(),
@@ -105,11 +86,36 @@ pub fn prepare(config: &mut Config) -> Result<(), HostError> {
             connections_max = room,
             asked,
             open_files = host.descriptors,
-            "connections limited by open files"
+            "connections limited by open files; raise LimitNOFILE= or ulimit -n"
         );
         config.session.connections_max = room;
     }
     Ok(())
+}
+
+/// Selects the runtime and the transport for so many data cores, and warns if they are slower than the host could be.
+pub(crate) fn select_runtime(config: &NodeConfig, cores: usize) -> Result<Selection, HostError> {
+    let preference = match (config.runtime, config.transport) {
+        (Runtime::Epoll, _) => Preference::Epoll,
+        (Runtime::IoUring, _) | (Runtime::Auto, Transport::Ring) => Preference::IoUring,
+        (Runtime::Auto, _) => Preference::Auto,
+    };
+    let mut selection = probe::select(preference, cores).map_err(HostError::IoUring)?;
+    if let Some(reason) = &selection.fallback_reason {
+        tracing::warn!(%reason, "using the slower epoll runtime");
+    }
+    if selection.has_reduced_rings() {
+        tracing::info!(
+            "using smaller io_uring rings to fit the locked-memory limit; raise it with LimitMEMLOCK= or ulimit -l"
+        );
+    }
+    match (config.transport, &selection.host.ring_refused) {
+        (Transport::Plain, _) => selection.host.transport = TransportKind::Plain,
+        (Transport::Ring, Some(reason)) => return Err(HostError::RingTransport(reason.clone())),
+        (Transport::Auto, Some(reason)) => tracing::warn!(reason, "using the plain transport"),
+        (Transport::Auto | Transport::Ring, None) => {}
+    }
+    Ok(selection)
 }
 
 /// How many connections each port for HTTP may have: with few descriptors fewer than usual, so that clients and the journal find theirs.
@@ -125,21 +131,11 @@ fn http_connections_of(descriptors: u64) -> u64 {
 
 impl Host {
     fn check(&self) -> Result<(), HostError> {
-        if Kernel::parse(&self.release) < KERNEL_MIN {
-            return Err(HostError::KernelTooOld {
-                release: self.release.clone(),
-            });
-        }
         let needed = DESCRIPTORS_MIN.max(2 * self.own_descriptors());
         if self.descriptors < needed {
             return Err(HostError::TooFewDescriptors {
                 have: self.descriptors,
                 needed,
-            });
-        }
-        if self.locked_bytes < LOCKED_BYTES_MIN {
-            return Err(HostError::TooLittleLockedMemory {
-                have: self.locked_bytes,
             });
         }
         Ok(())
@@ -177,40 +173,13 @@ fn raise(resource: Resource) -> u64 {
     effective.unwrap_or(u64::MAX)
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Kernel {
-    major: u32,
-    minor: u32,
-}
-
-impl Kernel {
-    /// Of a release such as `6.1.0-18-amd64`; a part that is no number counts as 0.
-    fn parse(release: &str) -> Self {
-        let mut numbers = release
-            .split(|c: char| !c.is_ascii_digit())
-            .map(|part| part.parse().unwrap_or(0));
-        Self {
-            major: numbers.next().unwrap_or(0),
-            minor: numbers.next().unwrap_or(0),
-        }
-    }
-}
-
-impl fmt::Display for Kernel {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.major, self.minor)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn able() -> Host {
         Host {
-            release: "6.1.0-18-amd64".to_owned(),
             descriptors: 1024,
-            locked_bytes: 512 << 10,
             cores: 2,
         }
     }
@@ -219,38 +188,27 @@ mod tests {
     fn a_host_with_just_enough_is_taken() {
         let host = able();
 
-        assert_eq!(host.check(), Ok(()));
+        assert!(host.check().is_ok());
         assert_eq!(host.connections(), 1024 - 112 - 255 - 128);
     }
 
     #[test]
     fn each_lack_is_told_with_what_to_do() {
+        let few_descriptors = Host {
+            descriptors: 1023,
+            ..able()
+        };
+        let little_memory = probe::HostError::TooLittleLockedMemory {
+            limit_bytes: 64 << 10,
+            needed_bytes: 1 << 20,
+        };
         let lacks = [
-            (
-                Host {
-                    release: "5.4.0".to_owned(),
-                    ..able()
-                },
-                "5.8",
-            ),
-            (
-                Host {
-                    descriptors: 1023,
-                    ..able()
-                },
-                "LimitNOFILE",
-            ),
-            (
-                Host {
-                    locked_bytes: 64 << 10,
-                    ..able()
-                },
-                "LimitMEMLOCK",
-            ),
+            (HostError::IoUring(probe::HostError::KernelTooOld), "5.8"),
+            (few_descriptors.check().expect_err("too few"), "LimitNOFILE"),
+            (HostError::IoUring(little_memory), "LimitMEMLOCK"),
         ];
 
-        for (host, advice) in lacks {
-            let error = host.check().expect_err("a lacking host");
+        for (error, advice) in lacks {
             assert!(error.to_string().contains(advice), "{error}");
         }
     }
@@ -267,20 +225,9 @@ mod tests {
         };
 
         assert_eq!(host.connections(), 20_000 - 112 - 768 - 256);
-        let needed = 2 * (64 + 64 * 24);
-        assert_eq!(
-            many_cores.check(),
-            Err(HostError::TooFewDescriptors { have: 1024, needed })
+        let error = many_cores.check().expect_err("too few");
+        assert!(
+            matches!(error, HostError::TooFewDescriptors { have: 1024, needed } if needed == 2 * (64 + 64 * 24))
         );
-    }
-
-    #[test]
-    fn an_older_kernel_runs_the_plain_transport() {
-        let host = Host {
-            release: "5.15.0".to_owned(),
-            ..able()
-        };
-
-        assert_eq!(host.check(), Ok(()));
     }
 }

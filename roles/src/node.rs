@@ -1,12 +1,13 @@
 //! A node: all its ports are bound, then its cores start, then it answers; a signal ends it in order.
 
+mod cores;
+
 use std::fmt;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::mpsc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rollcall_core::budget::Budget;
 use rollcall_core::data::journal::Durability;
@@ -18,34 +19,33 @@ use rollcall_core::names::{Member, Name, NodeId};
 use rollcall_core::session::{Place, Rules};
 use rollcall_core::tables::Seed;
 use rollcall_io::executor::{self, Bell, Ringer, RunningCore, Seat, rt};
-use rollcall_io::file::{DataDirectory, Directory};
+use rollcall_io::file::DataDirectory;
 use rollcall_io::host::{memory_bytes, random};
 use rollcall_io::http::{HttpListener, HttpServer, Passage};
 use rollcall_io::links::Local;
 use rollcall_io::mesh::{self, Mesh};
-use rollcall_io::net::{Admission, Most, Net, Settings, TransportKind};
+use rollcall_io::net::{Admission, Most, Settings, TransportKind};
+use rollcall_io::signal;
 use rollcall_io::tls::{LinkTls, PortTls, Trust};
-use rollcall_io::{probe, signal};
 
+use self::cores::{Gates, start_cores};
 use crate::admin::{self, Access, Admin, Role};
 use crate::cancelling::MayCancel;
-use crate::centers::Centers;
 use crate::clock;
 use crate::cluster::Cluster;
-use crate::config::{Config, Cores, Journal, Transport};
+use crate::config::{Config, Cores, Journal};
 use crate::connections::ConnectionLog;
 use crate::console;
 use crate::control::{self, Control};
-use crate::dns::{self, Dns};
-use crate::driver::{Driver, Links};
+use crate::dns;
 use crate::error::Exit;
+use crate::host;
 use crate::keys;
 use crate::lanes::Message;
-use crate::nacos::{self, Nacos};
+use crate::nacos;
 use crate::operators::Operators;
-use crate::ports::{ForClients, Ports};
+use crate::ports::Ports;
 use crate::recovery::{Journals, RecoveryError};
-use crate::rights::Rights;
 use crate::session::Roles;
 use crate::setup::Setup;
 use crate::shares::Shares;
@@ -57,11 +57,6 @@ const HTTP_PATIENCE: Duration = Duration::from_millis(500);
 
 /// What is to be done about a meta node that was lost when its cluster was begun anew.
 const OUTLIVED: &str = "the cluster was recovered without this meta node (`rollcall meta recover`); restart it with an empty data directory to rejoin";
-
-/// How often a start looks for signals while its cores read their journals.
-const LOOK_FOR_SIGNALS: Duration = Duration::from_millis(100);
-/// For so long from each word on the service manager waits for a start that goes on.
-const EXTENDED_BY: Duration = Duration::from_secs(60);
 
 /// Why a node did not start, or did not end in order.
 #[derive(Debug)]
@@ -102,7 +97,6 @@ pub fn run(config: Config) -> Result<(), StartError> {
     let control = Ringer::new().map_err(StartError::unavailable)?;
     let mut signals = signal::Signals::catch(&control).map_err(StartError::unavailable)?;
     let seats = seats(&config)?;
-    let transport = transport(config.node.transport)?;
     // Held until the process ends.
     let directory = DataDirectory::lock(&config.node.data_dir).map_err(StartError::unavailable)?;
     let (operators, set) = operators(&config, &directory)?;
@@ -112,6 +106,10 @@ pub fn run(config: Config) -> Result<(), StartError> {
     if !config.serves_clients() {
         ports.close_to_clients();
     }
+
+    // After binding: a predecessor's rings hold its ports, so by now they have released their locked memory too.
+    let runtime =
+        host::select_runtime(&config.node, seats.len()).map_err(StartError::unavailable)?;
 
     let ringers: Vec<_> = seats.iter().map(|seat| seat.ringer.clone()).collect();
     let mut meshes = mesh::connect(&ringers, &control);
@@ -124,7 +122,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
         operators_lost,
         root: keys::root(&config.cluster, directory.path()).map_err(StartError::unavailable)?,
     };
-    let mut plan = CorePlan::new(&config, transport, &ports, former);
+    let mut plan = CorePlan::new(&config, runtime.host.transport, &ports, former);
     let door = ports.links.map(|door| (door, ports.bolt[0]));
     let join = |door| cluster(&config, directory.path(), &mut plan, door);
     let mut cluster = door.map(join).transpose()?;
@@ -155,8 +153,11 @@ pub fn run(config: Config) -> Result<(), StartError> {
         tls: ports.tls,
         root: plan.nacos.root,
     };
-    let served = executor::run_control(&control, |bell| serve(served, bell))
-        .map_err(StartError::unavailable)?;
+    let served = executor::run_control(&control, |bell| {
+        drop(runtime);
+        serve(served, bell)
+    })
+    .map_err(StartError::unavailable)?;
     // Whoever could not serve has told no core to stop: they end with the process.
     cores.extend(served?);
     for core in cores {
@@ -190,22 +191,6 @@ fn seats(config: &Config) -> Result<Vec<Seat>, StartError> {
         Cores::Count(count) => usize::from(count.get()),
     };
     executor::plan_cores(Some(cores), &cpus).map_err(StartError::unavailable)
-}
-
-fn transport(wanted: Transport) -> Result<TransportKind, StartError> {
-    let host = probe::probe().map_err(StartError::unavailable)?;
-    match (wanted, host.ring_refused) {
-        (Transport::Plain, _) => Ok(TransportKind::Plain),
-        (Transport::Ring, Some(refused)) => {
-            let advice = "set [node] transport = \"auto\" to fall back to the plain transport";
-            Err(StartError::Unavailable(format!("{refused}; {advice}")))
-        }
-        (Transport::Auto, Some(refused)) => {
-            tracing::warn!(reason = refused, "using the plain transport");
-            Ok(TransportKind::Plain)
-        }
-        (Transport::Auto | Transport::Ring, None) => Ok(TransportKind::Ring),
-    }
 }
 
 /// What operators set: of this node alone from here on, unless it is one of several.
@@ -362,197 +347,6 @@ impl CorePlan {
     }
 }
 
-/// What a core says when it could serve: whether it goes on with all that its former life was shown to have.
-type Ready = Result<bool, StartError>;
-
-/// A core's way to the start: what it says when it could serve, and what it waits for then.
-struct Starting {
-    ready: mpsc::SyncSender<Ready>,
-    go: mpsc::Receiver<()>,
-}
-
-/// Where cores wait that could serve.
-struct Gates {
-    cores: Vec<mpsc::SyncSender<()>>,
-    /// All of them go on with what their former lives had.
-    remember: bool,
-}
-
-impl Gates {
-    /// Lets all of them serve.
-    fn open(self) {
-        for gate in self.cores {
-            // A core that has ended meanwhile has ended the process.
-            let _ = gate.send(());
-        }
-    }
-}
-
-/// Starts every core, and waits until each has its journal and its sockets. Nothing if a signal ends the start:
-/// what the cores read so far ends with the process, and the next start reads it again.
-fn start_cores(
-    plan: &CorePlan,
-    seats: Vec<Seat>,
-    listeners: Vec<ForClients>,
-    meshes: Vec<Mesh<Message>>,
-    signals: &mut signal::Signals,
-) -> Result<Option<(Vec<RunningCore>, Gates)>, StartError> {
-    let (ready, readiness) = mpsc::sync_channel(seats.len());
-    let mut cores = Vec::with_capacity(seats.len());
-    let mut gates = Vec::with_capacity(seats.len());
-    for ((seat, listeners), mesh) in seats.into_iter().zip(listeners).zip(meshes) {
-        let (gate, go) = mpsc::sync_channel(1);
-        gates.push(gate);
-        let (plan, on) = (plan.clone(), seat.clone());
-        let starting = Starting {
-            ready: ready.clone(),
-            go,
-        };
-        let main = move |bell| run_core(plan, on, listeners, mesh, starting, bell);
-        cores.push(executor::start_core(&seat, main).map_err(StartError::unavailable)?);
-    }
-    drop(ready);
-    systemd::still_starting("replaying the journal", EXTENDED_BY);
-    let (mut remember, mut told) = (true, Instant::now());
-    for _ in &cores {
-        match wait_for_one(&readiness, signals, &mut told)? {
-            Some(remembers) => remember &= remembers,
-            None => return Ok(None),
-        }
-    }
-    let journals = &plan.setup.journals;
-    journals.begin_era().map_err(StartError::unavailable)?;
-    let cores_wait = Gates {
-        cores: gates,
-        remember,
-    };
-    Ok(Some((cores, cores_wait)))
-}
-
-/// Waits for the word of one more core, and has the service manager, which was `told` to then, wait as long. Nothing if a signal ends the start.
-fn wait_for_one(
-    readiness: &mpsc::Receiver<Ready>,
-    signals: &mut signal::Signals,
-    told: &mut Instant,
-) -> Result<Option<bool>, StartError> {
-    loop {
-        match readiness.recv_timeout(LOOK_FOR_SIGNALS) {
-            Ok(said) => return said.map(Some),
-            Err(mpsc::RecvTimeoutError::Disconnected) => {
-                let ended = "a core exited during startup".to_owned();
-                return Err(StartError::Internal(ended));
-            }
-            Err(mpsc::RecvTimeoutError::Timeout) => {}
-        }
-        if signals.take().is_some() {
-            return Ok(None);
-        }
-        if told.elapsed() >= EXTENDED_BY / 3 {
-            *told = Instant::now();
-            systemd::still_starting("replaying the journal", EXTENDED_BY);
-        }
-    }
-}
-
-async fn run_core(
-    plan: CorePlan,
-    seat: Seat,
-    listeners: ForClients,
-    mesh: Mesh<Message>,
-    starting: Starting,
-    mut bell: Bell,
-) {
-    let Starting { ready, go } = starting;
-    let ForClients {
-        bolt,
-        nacos: of_nacos,
-        dns: of_dns,
-    } = listeners;
-    let admission = Arc::clone(&plan.admission);
-    let nacos = Nacos::new(
-        seat.core,
-        seat.ringer.clone(),
-        (plan.seed, plan.nacos.clone()),
-        admission,
-    );
-    // Nobody waits for the word any more only if another core has failed.
-    match prepare_core(&plan, &seat, (bolt, &nacos), mesh, &mut bell).await {
-        Ok(driver) => {
-            let _ = ready.send(Ok(driver.remembers()));
-            if go.recv().is_ok() {
-                let settings = Settings {
-                    tls: plan.nacos_tls,
-                    ..plan.settings
-                };
-                nacos.serve(of_nacos, (plan.transport, settings));
-                let dns = Dns::start(&nacos, of_dns, (plan.seed, plan.dns), &seat.ringer);
-                driver.with(dns).run(bell).await;
-            }
-        }
-        Err(error) => drop(ready.send(Err(error))),
-    }
-}
-
-async fn prepare_core(
-    plan: &CorePlan,
-    seat: &Seat,
-    (listeners, nacos): (Vec<TcpListener>, &Rc<Nacos>),
-    mesh: Mesh<Message>,
-    bell: &mut Bell,
-) -> Result<Driver, StartError> {
-    let journals = &plan.setup.journals;
-    let mut roles = plan.roles(seat).map_err(StartError::unavailable)?;
-    roles.rights = Rights::by(Rc::clone(nacos.keys()));
-    let path = journals.path_of(seat.core);
-    let files = match journals.durability() {
-        Durability::Off => None,
-        _ => {
-            let ahead = limits::JOURNAL_AHEAD_BYTES / u64::from(journals.cores());
-            let files = Directory::open(&path, &seat.ringer, ahead);
-            Some(files.map_err(StartError::unavailable)?)
-        }
-    };
-    let admission = Arc::clone(&plan.admission);
-    let net = Net::new(
-        seat.core,
-        plan.transport,
-        listeners,
-        &seat.ringer,
-        admission,
-        plan.settings.clone(),
-    );
-    let net = net.map_err(|error| {
-        StartError::Unavailable(format!(
-            "cannot set up network I/O: {error}; raise the limits on open files and locked memory"
-        ))
-    })?;
-    let links = plan.local.as_ref();
-    let links = links.map(|local| Links::new(Arc::clone(local), seat.ringer.clone()));
-    let data_center = &plan.setup.rules.data_center;
-    let centers = Centers::new(seat.ringer.clone(), data_center, plan.trust.clone());
-    let mut driver = Driver::new(
-        seat.core,
-        (net, Rc::clone(nacos), centers),
-        (mesh, links),
-        files,
-        roles,
-    );
-    match driver.prepare(bell).await {
-        Some(failure) if journals.must_move() => Err(StartError::Unavailable(format!(
-            "cannot rewrite the journal for a different number of cores: {failure}; free disk space, or start with the previous number of cores"
-        ))),
-        Some(failure) => {
-            tracing::error!(
-                core = seat.core.0,
-                reason = failure,
-                "journal degraded; serving without persistence"
-            );
-            Ok(driver)
-        }
-        None => Ok(driver),
-    }
-}
-
 /// What the control executor serves with.
 struct Served {
     gates: Gates,
@@ -665,29 +459,4 @@ fn serve_http(
         servers.push(server);
     }
     Ok(servers)
-}
-
-#[cfg(test)]
-mod tests {
-    use rustix::process::{Signal, getpid, kill_process};
-
-    use super::*;
-
-    #[test]
-    fn a_signal_ends_a_start_whose_cores_still_read_their_journals() {
-        let control = Ringer::new().expect("a descriptor");
-        let mut signals = signal::Signals::catch(&control).expect("handlers");
-        let (said, readiness) = mpsc::sync_channel(2);
-        said.send(Ok(true)).expect("room");
-        let mut told = Instant::now();
-        let first = wait_for_one(&readiness, &mut signals, &mut told);
-        assert_eq!(first.expect("a core that is ready"), Some(true));
-
-        kill_process(getpid(), Signal::TERM).expect("a signal to ourselves");
-
-        let second = wait_for_one(&readiness, &mut signals, &mut told);
-        assert_eq!(second.expect("no fault"), None);
-        drop(said);
-        assert!(wait_for_one(&readiness, &mut signals, &mut told).is_err());
-    }
 }

@@ -169,7 +169,7 @@ fn unless_taken<T>(
         return Vec::new();
     };
     bind(listen).unwrap_or_else(|reason| {
-        tracing::warn!(%reason, "nobody is served there: set {key} to a free port, or to \"off\"");
+        tracing::warn!(%reason, "starting without this listener; set {key} to a free port, or to \"off\"");
         Vec::new()
     })
 }
@@ -194,7 +194,7 @@ struct NotBoundHttp {
 impl From<NotBoundHttp> for NotBound {
     fn from(NotBoundHttp { address, error }: NotBoundHttp) -> Self {
         Self(format!(
-            "{address} cannot be listened on: {error}; stop what listens there or configure another port"
+            "cannot listen on {address}: {error}; stop the process that uses the port, or configure another port"
         ))
     }
 }

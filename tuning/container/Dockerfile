@@ -1,6 +1,6 @@
 # Rollcall in a container. From the repository's root:
 #   docker build -f tuning/container/Dockerfile -t rollcall .
-# README.md beside this file has the flags to run it with; without its seccomp profile it ends with exit code 69.
+# docs/operations/containers.md shows how to run it. It works with the default seccomp profile, and faster with seccomp.json.
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .

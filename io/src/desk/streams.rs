@@ -6,12 +6,12 @@ use std::net::{IpAddr, Shutdown, TcpListener};
 use std::rc::Rc;
 use std::time::Duration;
 
-use glommio::net::TcpStream;
 use rollcall_core::limits;
 use socket2::SockRef;
 
 use crate::executor::rt;
-use crate::stream::{accepting_socket, canonical, read, write};
+use crate::runtime::{self, TcpStream};
+use crate::stream::{canonical, read, write};
 
 /// How long not to accept after that has failed, most often for want of descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -39,7 +39,7 @@ impl Streams {
     pub fn start(listeners: Vec<TcpListener>, who: &Rc<impl Answers>) -> io::Result<Self> {
         let open = Rc::new(Open::default());
         for listener in &listeners {
-            let accepting = accepting_socket(listener.try_clone()?);
+            let accepting = runtime::TcpListener::from_std(listener.try_clone()?)?;
             rt::spawn(accept(accepting, Rc::clone(&open), Rc::clone(who)));
         }
         Ok(Self { listeners, open })
@@ -56,7 +56,7 @@ impl Drop for Streams {
     }
 }
 
-async fn accept(listener: glommio::net::TcpListener, open: Rc<Open>, who: Rc<impl Answers>) {
+async fn accept(listener: runtime::TcpListener, open: Rc<Open>, who: Rc<impl Answers>) {
     while !open.is_over.get() {
         let Ok(stream) = listener.accept().await else {
             rt::sleep(ACCEPT_PAUSE).await;

@@ -17,6 +17,7 @@ use rollcall_core::machine::Instant;
 
 use super::dozing::Dozing;
 use super::rt;
+use crate::runtime::{Readable, Runtime};
 use crate::sys::{self, TimerFd};
 
 /// While a core works, its runtime gets to see the kernel at least so often.
@@ -71,8 +72,9 @@ impl Ringer {
 pub struct Bell {
     ringer: Ringer,
     /// The eventfd, as the runtime waits for it.
-    rung: rt::Readable,
-    dozing: Dozing,
+    rung: Readable,
+    /// None on epoll, where the reactor must run for an alarm to ring, and sleeping in it is cheap.
+    dozing: Option<Dozing>,
     turns: Rc<Cell<u64>>,
     /// Of the first turn since the runtime has seen the kernel.
     working_since: Option<Instant>,
@@ -83,12 +85,15 @@ impl Bell {
     /// The bell of the executor this is called on.
     pub fn new(ringer: &Ringer) -> io::Result<Self> {
         let (timer, turns) = (TimerFd::new()?, Rc::default());
-        let fired = rt::Readable::new(timer.file().try_clone()?);
+        let fired = Readable::new(timer.file().try_clone()?)?;
         rt::spawn_unnoticed(pulse(timer, fired, Rc::clone(&turns), ringer.clone()));
         Ok(Self {
             ringer: ringer.clone(),
-            rung: rt::Readable::new(ringer.0.eventfd.try_clone()?),
-            dozing: Dozing::new(ringer)?,
+            rung: Readable::new(ringer.0.eventfd.try_clone()?)?,
+            dozing: match Runtime::current() {
+                Runtime::IoUring(_) => Some(Dozing::new(ringer)?),
+                Runtime::Epoll => None,
+            },
             turns,
             working_since: None,
             shares_cpu: false,
@@ -109,7 +114,9 @@ impl Bell {
     /// Lets the other tasks of this executor run; from time to time also those that wait for the kernel. `now` is of any one clock.
     pub async fn pass(&mut self, now: Instant) {
         self.turns.update(|turns| turns + 1);
-        self.dozing.on_work(now);
+        if let Some(dozing) = &mut self.dozing {
+            dozing.on_work(now);
+        }
         if self.shares_cpu {
             std::thread::yield_now();
         }
@@ -131,10 +138,18 @@ impl Bell {
         fence(Ordering::SeqCst);
         if !is_quiet() {
             rt::yield_now().await;
-        } else if !self.dozing.until_rung().await {
+        } else if !self.doze().await {
             self.rest().await;
         }
         self.ringer.0.sleeps.store(false, Ordering::SeqCst);
+    }
+
+    /// Sleeps briefly without the runtime, where that is possible. False if the bell was not rung.
+    async fn doze(&mut self) -> bool {
+        match &mut self.dozing {
+            Some(dozing) => dozing.until_rung().await,
+            None => false,
+        }
     }
 
     /// Leaves the thread to the runtime until the bell is rung.
@@ -145,7 +160,7 @@ impl Bell {
 }
 
 /// Rings now and then, more often while the executor takes turns.
-async fn pulse(timer: TimerFd, fired: rt::Readable, turns: Rc<Cell<u64>>, ringer: Ringer) {
+async fn pulse(timer: TimerFd, fired: Readable, turns: Rc<Cell<u64>>, ringer: Ringer) {
     let mut interval = Duration::ZERO;
     loop {
         // The turn that a pulse causes does not count as work.

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use rollcall_core::limits;
 
 use super::rt;
+use crate::runtime::Readable;
 use crate::sys;
 
 /// Where they wait. Clones are the same one; one task takes them out.
@@ -50,10 +51,10 @@ impl<T> Mailbox<T> {
             if !things.is_empty() {
                 return things;
             }
-            match self.0.bell.try_clone() {
-                Ok(bell) => rt::Readable::new(bell).next().await,
+            match self.0.bell.try_clone().and_then(Readable::new) {
+                Ok(bell) => bell.next().await,
                 Err(error) => {
-                    tracing::warn!(%error, "what another executor left waits");
+                    tracing::warn!(%error, "cannot wait for messages from another executor; retrying");
                     rt::sleep(limits::ACCEPT_RETRY).await;
                 }
             }

@@ -1,20 +1,16 @@
-//! The calls into glommio that the rest of the product needs, so that its peculiarities are met in one place.
+//! Tasks, timers and blocking work on the current executor, whichever runtime it has.
 
 use std::cell::Cell;
-use std::fs::File;
 use std::future::{Future, poll_fn};
 use std::io::Write;
-use std::os::fd::{FromRawFd, IntoRawFd};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
 use std::task::Poll;
 use std::thread;
 use std::time::Duration;
 
-use glommio::io::BufferedFile;
-use glommio::timer::Timer;
-
 use crate::clock::Clock;
+use crate::runtime::{self, Readable, Timer};
 use crate::sys;
 
 thread_local! {
@@ -23,7 +19,7 @@ thread_local! {
 
 /// Runs a task on this executor, beside the caller.
 ///
-/// It is scheduled, not run inside the caller's stack as glommio's own `spawn_local` does: a borrow that the caller holds cannot meet it.
+/// It is scheduled, not run inside the caller's stack: a borrow that the caller holds cannot meet it.
 pub fn spawn(future: impl Future<Output = ()> + 'static) {
     // Pinned within an async block, it would take its room twice.
     let mut future = Box::pin(future);
@@ -40,19 +36,14 @@ pub(super) fn take_others_ran() -> bool {
 
 /// Runs a task of which [`take_others_ran`] tells nothing.
 pub(super) fn spawn_unnoticed(future: impl Future<Output = ()> + 'static) {
-    let queue = glommio::executor().current_task_queue();
-    glommio::spawn_local_into(future, queue)
-        .expect("the queue of the running task exists")
-        .detach();
+    drop(runtime::spawn(future));
 }
 
 /// Runs blocking work on a thread of its own; a panic there is the result, not a caller that waits for ever.
 pub async fn spawn_blocking<R: Send + 'static>(
     work: impl FnOnce() -> R + Send + 'static,
 ) -> thread::Result<R> {
-    glommio::executor()
-        .spawn_blocking(move || catch_unwind(AssertUnwindSafe(work)))
-        .await
+    runtime::spawn_blocking(work).await
 }
 
 /// Runs work that may block for long on a thread made for it, so that what goes to [`spawn_blocking`] need not wait for it. Nothing if
@@ -60,6 +51,7 @@ pub async fn spawn_blocking<R: Send + 'static>(
 pub async fn on_thread<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) -> Option<R> {
     let done = sys::eventfd().ok()?;
     let mut rung = done.try_clone().ok()?;
+    let done = Readable::new(done).ok()?;
     let thread = thread::Builder::new().spawn(move || {
         let result = catch_unwind(AssertUnwindSafe(work));
         // It fails only when the counter is full.
@@ -67,7 +59,7 @@ pub async fn on_thread<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'sta
         result
     });
     let thread = thread.ok()?;
-    Readable::new(done).next().await;
+    done.next().await;
     thread.join().ok()?.ok()
 }
 
@@ -79,14 +71,14 @@ pub async fn within<T>(patience: Duration, future: impl Future<Output = T>) -> O
         if let Poll::Ready(output) = future.as_mut().poll(context) {
             return Poll::Ready(Some(output));
         }
-        Pin::new(&mut timer).poll(context).map(|_| None)
+        Pin::new(&mut timer).poll(context).map(|()| None)
     })
     .await
 }
 
 /// Waits. At most a few such timers per executor: one task may hold no more than 32,767 wakers.
 pub async fn sleep(duration: Duration) {
-    glommio::timer::sleep(duration).await;
+    Timer::new(duration).await;
 }
 
 /// Waits until the wall clock comes to the next multiple of the period. What beats together wakes its thread once, and what other nodes say at the
@@ -99,26 +91,5 @@ pub async fn beat(period: Duration) {
 
 /// Lets the other tasks of this executor run.
 pub async fn yield_now() {
-    glommio::executor().yield_now().await;
-}
-
-/// A counter of the kernel (eventfd, timerfd) whose reads wait in the runtime's ring.
-pub(crate) struct Readable(BufferedFile);
-
-impl Readable {
-    /// Takes over a counter whose reads block.
-    #[expect(unsafe_code, reason = "glommio takes descriptors as numbers only")]
-    pub(crate) fn new(counter: File) -> Self {
-        // SAFETY: the descriptor is open and owned, and its ownership goes into the glommio file.
-        Self(unsafe { BufferedFile::from_raw_fd(counter.into_raw_fd()) })
-    }
-
-    /// Waits until the counter is not zero, and takes its value.
-    pub(crate) async fn next(&self) {
-        if let Err(error) = self.0.read_at(0, 8).await {
-            // Nothing is known to cause it; a pause keeps it from turning into a busy loop.
-            tracing::warn!(%error, "wake-up descriptor not readable");
-            sleep(Duration::from_millis(100)).await;
-        }
-    }
+    runtime::yield_now().await;
 }

@@ -34,7 +34,7 @@ pub(super) struct Done {
 
 impl Done {
     pub(super) fn panicked(folder: &Folder) -> Self {
-        let error = io::Error::other("the thread that works for it has panicked");
+        let error = io::Error::other("the I/O thread panicked");
         Self {
             result: Err(DiskError::new("working in", folder.path(), &error)),
             buffer: Vec::new(),

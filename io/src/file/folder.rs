@@ -57,7 +57,7 @@ impl Folder {
         match len {
             Ok(metadata) => Ok(metadata.len()),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(0),
-            Err(error) => Err(DiskError::new("looking at", &path, &error)),
+            Err(error) => Err(DiskError::new("inspecting", &path, &error)),
         }
     }
 

@@ -54,11 +54,11 @@ impl fmt::Display for LockError {
                     Some(pid) => write!(f, "process {pid}")?,
                     None => f.write_str("another process")?,
                 }
-                f.write_str("; stop it or give --data-dir another one")
+                f.write_str("; stop it or choose another --data-dir")
             }
             Self::Unusable { path, reason } => write!(
                 f,
-                "data directory {} cannot be used: {reason}; let this user write there or give --data-dir another one",
+                "data directory {} cannot be used: {reason}; make it writable for this user or choose another --data-dir",
                 path.display()
             ),
         }
@@ -181,7 +181,7 @@ mod tests {
         let pid = other.id();
         let directory = path.display();
         let must = format!(
-            "data directory {directory} is in use by process {pid}; stop it or give --data-dir another one"
+            "data directory {directory} is in use by process {pid}; stop it or choose another --data-dir"
         );
         assert_eq!(refused.to_string(), must);
         assert_eq!(taken.expect("given back").path(), path);
@@ -197,6 +197,6 @@ mod tests {
 
         let said = refused.to_string();
         assert!(matches!(refused, LockError::Unusable { .. }), "{said}");
-        assert!(said.contains("give --data-dir another one"), "{said}");
+        assert!(said.contains("choose another --data-dir"), "{said}");
     }
 }

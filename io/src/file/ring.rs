@@ -8,10 +8,12 @@ use std::ffi::CString;
 use std::fs::File as OsFile;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd};
+use std::sync::Arc;
 use std::sync::atomic::{Ordering, fence};
 
 use io_uring::{IoUring, opcode, squeue, types};
 
+use super::{Ended, Steps};
 use crate::net::build_ring;
 use crate::sys;
 
@@ -26,14 +28,6 @@ enum UnderWay {
     Sync,
 }
 
-/// How an operation ended, with what it was given.
-pub(super) enum Ended {
-    Opened(io::Result<OsFile>),
-    Allocated(io::Result<()>),
-    Written(io::Result<usize>, Vec<u8>),
-    Synced(io::Result<()>),
-}
-
 /// A ring for one operation at a time. Lives and dies on the core's thread.
 pub(super) struct FileRing {
     ring: IoUring,
@@ -41,7 +35,7 @@ pub(super) struct FileRing {
 }
 
 impl FileRing {
-    /// A ring that writes to `bell` (an eventfd) once [`Self::prepare_sleep`] said so.
+    /// A ring that writes to `bell` (an eventfd) once [`Steps::prepare_sleep`] said so.
     pub(super) fn new(bell: BorrowedFd<'_>) -> io::Result<Self> {
         // Kernels before 6.1 lack what the network ring needs; any ring does here.
         let mut ring = build_ring(ENTRIES, 2 * ENTRIES).or_else(|_| IoUring::new(ENTRIES))?;
@@ -51,37 +45,6 @@ impl FileRing {
             ring,
             under_way: None,
         })
-    }
-
-    /// Opens a file for writing, and makes it if it is not there. `directory` stays open until the end.
-    pub(super) fn open(&mut self, directory: &OsFile, name: CString) {
-        let entry = opcode::OpenAt::new(types::Fd(directory.as_raw_fd()), name.as_ptr())
-            .flags(libc::O_WRONLY | libc::O_CREAT | libc::O_CLOEXEC)
-            .mode(super::folder::FILE_MODE);
-        self.start(entry.build(), UnderWay::Open { _path: name });
-    }
-
-    /// Has room set aside for so many bytes behind `at`; the file is as long as it was. `file` stays open until the end.
-    pub(super) fn allocate(&mut self, file: &OsFile, at: u64, bytes: u64) {
-        let entry = opcode::Fallocate::new(types::Fd(file.as_raw_fd()), bytes)
-            .offset(at)
-            .mode(libc::FALLOC_FL_KEEP_SIZE);
-        self.start(entry.build(), UnderWay::Allocate);
-    }
-
-    /// Writes the bytes from `from` on to the place `at`. `file` stays open until the end.
-    pub(super) fn write(&mut self, file: &OsFile, at: u64, bytes: Vec<u8>, from: usize) {
-        let rest = &bytes[from..];
-        let len = u32::try_from(rest.len()).unwrap_or(u32::MAX);
-        let entry = opcode::Write::new(types::Fd(file.as_raw_fd()), rest.as_ptr(), len).offset(at);
-        self.start(entry.build(), UnderWay::Write { bytes });
-    }
-
-    /// Brings a file's bytes to the medium. `file` stays open until the end.
-    pub(super) fn sync(&mut self, file: &OsFile) {
-        let entry =
-            opcode::Fsync::new(types::Fd(file.as_raw_fd())).flags(types::FsyncFlags::DATASYNC);
-        self.start(entry.build(), UnderWay::Sync);
     }
 
     #[expect(unsafe_code, reason = "the kernel follows the entry's pointers")]
@@ -104,9 +67,37 @@ impl FileRing {
             let _ = self.ring.submit();
         }
     }
+}
 
-    /// What has ended, if anything has.
-    pub(super) fn poll(&mut self) -> Option<Ended> {
+impl Steps for FileRing {
+    fn open(&mut self, directory: &Arc<OsFile>, name: CString) {
+        let entry = opcode::OpenAt::new(types::Fd(directory.as_raw_fd()), name.as_ptr())
+            .flags(libc::O_WRONLY | libc::O_CREAT | libc::O_CLOEXEC)
+            .mode(super::folder::FILE_MODE);
+        self.start(entry.build(), UnderWay::Open { _path: name });
+    }
+
+    fn allocate(&mut self, file: &Arc<OsFile>, at: u64, bytes: u64) {
+        let entry = opcode::Fallocate::new(types::Fd(file.as_raw_fd()), bytes)
+            .offset(at)
+            .mode(libc::FALLOC_FL_KEEP_SIZE);
+        self.start(entry.build(), UnderWay::Allocate);
+    }
+
+    fn write(&mut self, file: &Arc<OsFile>, at: u64, bytes: Vec<u8>, from: usize) {
+        let rest = &bytes[from..];
+        let len = u32::try_from(rest.len()).unwrap_or(u32::MAX);
+        let entry = opcode::Write::new(types::Fd(file.as_raw_fd()), rest.as_ptr(), len).offset(at);
+        self.start(entry.build(), UnderWay::Write { bytes });
+    }
+
+    fn sync(&mut self, file: &Arc<OsFile>) {
+        let entry =
+            opcode::Fsync::new(types::Fd(file.as_raw_fd())).flags(types::FsyncFlags::DATASYNC);
+        self.start(entry.build(), UnderWay::Sync);
+    }
+
+    fn poll(&mut self) -> Option<Ended> {
         self.under_way.as_ref()?;
         self.ring.completion().disable_eventfd();
         if self.ring.completion().is_empty() {
@@ -129,8 +120,7 @@ impl FileRing {
         Some(ended)
     }
 
-    /// Lets the end ring the bell from here on. False if there is one already.
-    pub(super) fn prepare_sleep(&mut self) -> bool {
+    fn prepare_sleep(&mut self) -> bool {
         if self.under_way.is_none() {
             return true;
         }

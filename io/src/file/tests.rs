@@ -196,17 +196,19 @@ fn an_end_rings_the_bell() {
     let (_temporary, path) = folder();
     let writes = 50;
 
-    let took = on_a_core(path, async move |mut disk| {
-        let begun = Clock::monotonic();
+    let mut took = on_a_core(path, async move |mut disk| {
+        let mut took = Vec::new();
         for turn in 0..writes {
             let end = disk.run(Lane::Turn, write(SEGMENT, turn, b"a")).await;
             end.result.expect("written");
+            took.push(end.took);
         }
-        Clock::monotonic().since(begun)
+        took
     });
 
-    // Without a ring the pulse of the bell ends each sleep after 100 ms.
-    assert!(took < Duration::from_millis(2_500), "{took:?}");
+    // Without a ring, every write would wait 100 ms for the bell's pulse. Load may delay some, but not all.
+    took.sort();
+    assert!(took[4] < Duration::from_millis(50), "{took:?}");
 }
 
 #[test]
@@ -248,11 +250,14 @@ fn what_cannot_be_done_names_the_file_and_the_reason() {
 struct Tiny(TempDir);
 
 impl Tiny {
-    /// Nothing without the privilege to mount.
-    fn mount() -> Option<Self> {
+    fn mount() -> Self {
         let tiny = Self(tempfile::tempdir().expect("a temporary directory"));
-        tiny.call("mount", &["-t", "tmpfs", "-o", "size=1m", "tmpfs"])
-            .then_some(tiny)
+        let is_mounted = tiny.call("mount", &["-t", "tmpfs", "-o", "size=1m", "tmpfs"]);
+        assert!(
+            is_mounted,
+            "cannot mount a tmpfs: run `.ci/run system` as root"
+        );
+        tiny
     }
 
     fn call(&self, program: &str, arguments: &[&str]) -> bool {
@@ -269,11 +274,9 @@ impl Drop for Tiny {
 }
 
 #[test]
+#[ignore = "system tier: needs root to mount a file system"]
 fn a_full_disk_is_told_and_heals() {
-    let Some(tiny) = Tiny::mount() else {
-        println!("not shown: needs the privilege to mount");
-        return;
-    };
+    let tiny = Tiny::mount();
 
     let results = on_a_core(tiny.0.path().join("shard"), async |mut disk| {
         let mut results = Vec::new();
@@ -296,11 +299,9 @@ fn a_full_disk_is_told_and_heals() {
 }
 
 #[test]
+#[ignore = "system tier: needs root to mount a file system"]
 fn a_disk_that_became_read_only_is_told() {
-    let Some(tiny) = Tiny::mount() else {
-        println!("not shown: needs the privilege to mount");
-        return;
-    };
+    let tiny = Tiny::mount();
     let path = tiny.0.path().join("shard");
     Folder::new(&path).make().expect("room");
     assert!(tiny.call("mount", &["-o", "remount,ro"]));

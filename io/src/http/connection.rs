@@ -12,8 +12,6 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use futures_io::AsyncRead;
-use glommio::net::TcpStream;
-use glommio::timer::Timer;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::{Body as _, Bytes, Frame, Incoming, SizeHint};
 use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
@@ -28,6 +26,7 @@ use super::places::{Place, Stop};
 use super::telling;
 use super::wire::{Phase, Progress, Stream, Wire};
 use super::{Admitted, Http2, HttpLimits, Request, Response, Service};
+use crate::runtime::{TcpStream, Timer};
 use crate::stream::{another_handle, shut_down};
 use crate::tls::{FIRST_BYTE, PortTls, Shown};
 
@@ -51,7 +50,7 @@ pub(super) async fn serve<S: Service>(
 ) {
     let peer = origin.peer;
     if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(%error, %peer, "no TCP_NODELAY");
+        tracing::debug!(%error, %peer, "cannot set TCP_NODELAY");
     }
     let stream = match &tls {
         None => Stream::Plain(stream),
@@ -75,7 +74,7 @@ pub(super) async fn resume<S: Service>(
 ) {
     match moving.arrive().await {
         Ok((stream, origin)) => go_on(stream, place, origin, service).await,
-        Err(error) => tracing::debug!(%error, "an HTTP connection was lost on its way"),
+        Err(error) => tracing::debug!(%error, "HTTP connection lost while moving to another core"),
     }
 }
 
@@ -109,19 +108,19 @@ async fn go_on<S: Service>(
             drop(place);
             let stream = Rc::into_inner(wire.stream).expect("hyper has let go of it");
             if let Err(reason) = passage.give(stream.into_inner(), unread, origin) {
-                tracing::debug!(%peer, %reason, "HTTP connection cut");
+                tracing::debug!(%peer, %reason, "closing HTTP connection");
             }
             return;
         }
         End::Endless(response) => match telling::tell(&wire, &place, *response).await {
             Ok(()) => {}
-            Err(reason) => tracing::debug!(%peer, reason, "HTTP connection cut"),
+            Err(reason) => tracing::debug!(%peer, reason, "closing HTTP connection"),
         },
         End::Over => {
             wire.progress.enter(Phase::Over);
             Box::pin(linger(&wire, &place)).await;
         }
-        End::Cut(reason) => tracing::debug!(%peer, reason, "HTTP connection cut"),
+        End::Cut(reason) => tracing::debug!(%peer, reason, "closing HTTP connection"),
     }
     shut_down(wire.stream.borrow().socket(), Shutdown::Both);
 }
@@ -134,7 +133,7 @@ async fn meet(stream: TcpStream, tls: &PortTls, place: &Place) -> Result<Stream,
         came.map_err(|error| error.to_string())?;
         if first[0] != FIRST_BYTE {
             return match tls.is_required {
-                true => Err("it speaks in the clear where TLS is required".to_owned()),
+                true => Err("the client sent plaintext where TLS is required".to_owned()),
                 false => Ok(Stream::Plain(stream)),
             };
         }
@@ -152,7 +151,9 @@ async fn meet(stream: TcpStream, tls: &PortTls, place: &Place) -> Result<Stream,
         }
         let is_late = Pin::new(&mut timer).poll(context).is_ready();
         match is_late || place.is_leaving() || places.is_stopping() {
-            true => Poll::Ready(Err("it did not say in time how it speaks".to_owned())),
+            true => Poll::Ready(Err(
+                "timed out waiting for the first byte or the TLS handshake".to_owned(),
+            )),
             false => Poll::Pending,
         }
     })
@@ -222,7 +223,7 @@ async fn converse<S: Service>(wire: &Wire, place: &Place, origin: &Origin, servi
             going.set(Some(end));
         }
         if place.is_leaving() {
-            return Poll::Ready(End::Cut("made room for another"));
+            return Poll::Ready(End::Cut("evicted for a new connection"));
         }
         match places.stopping() {
             Stop::AtOnce => return Poll::Ready(End::Cut("stopping")),
@@ -282,13 +283,17 @@ impl<'a> Watch<'a> {
         let now = Instant::now();
         let has_lasted = |since: Instant, limit: Duration| now.duration_since(since) >= limit;
         if progress.waited(now) >= self.limits.write_stall {
-            return Some("takes an answer too slowly");
+            return Some("reads the response too slowly");
         }
         let since = progress.since();
         match progress.phase() {
             Phase::Opened => has_lasted(since, self.limits.receive).then_some("sent nothing"),
-            Phase::Head => has_lasted(since, self.limits.receive).then_some("slow head"),
-            Phase::Body => has_lasted(since, self.limits.receive).then_some("slow body"),
+            Phase::Head => {
+                has_lasted(since, self.limits.receive).then_some("request headers timed out")
+            }
+            Phase::Body => {
+                has_lasted(since, self.limits.receive).then_some("request body timed out")
+            }
             Phase::Idle => has_lasted(since, self.limits.idle).then_some("idle"),
             Phase::Answering(_) | Phase::Telling | Phase::Over => None,
         }

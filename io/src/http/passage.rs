@@ -21,7 +21,8 @@ use super::RequestHead;
 use super::connection::Origin;
 use super::wire::Stream;
 use crate::executor::Mailbox;
-use crate::stream::{another_handle, connected_socket};
+use crate::runtime;
+use crate::stream::another_handle;
 
 /// One end of the way. Clones are the same end, at which one server takes connections in.
 #[derive(Clone, Debug)]
@@ -58,7 +59,7 @@ impl Passage {
             origin,
         };
         let given = self.there.put(moving);
-        given.map_err(|_| io::Error::other("too many wait for the other server"))
+        given.map_err(|_| io::Error::other("the handoff queue is full"))
     }
 
     pub(super) async fn next(&self) -> VecDeque<Moving> {
@@ -88,7 +89,7 @@ impl Moving {
             unread,
             origin,
         } = self;
-        let socket = connected_socket(socket);
+        let socket = runtime::TcpStream::from_std(socket)?;
         let stream = match (keys, &origin.tls) {
             (Some(keys), Some(tls)) => {
                 // The conversation that begins here gives way to the one that was begun before it has said a word.

@@ -38,7 +38,7 @@ pub(super) async fn tell(
             return Poll::Ready(Ok(()));
         }
         if place.is_leaving() {
-            return Poll::Ready(Err("made room for another"));
+            return Poll::Ready(Err("evicted for a new connection"));
         }
         // Whoever listens asks another node then.
         if places.stopping() != Stop::No {

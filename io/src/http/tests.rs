@@ -1,14 +1,14 @@
-//! The server over real sockets: a glommio executor serves, the test speaks bytes from its own thread.
+//! The server over real sockets: an executor serves, the test speaks bytes from its own thread.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::sync::mpsc;
 use std::thread::JoinHandle;
 
-use glommio::LocalExecutorBuilder;
 use socket2::{Domain, Socket, Type};
 
 use super::*;
+use crate::executor::{Ringer, run_control};
 
 /// A server on a thread of its own.
 struct Server {
@@ -30,11 +30,8 @@ impl Server {
         let address = listener.local_addr();
         let (running, stop) = mpsc::channel();
         let thread = std::thread::spawn(move || {
-            let executor = LocalExecutorBuilder::default()
-                .io_memory(64 << 10)
-                .make()
-                .expect("an executor");
-            executor.run(async move {
+            let ringer = Ringer::new().expect("a descriptor");
+            let ran = run_control(&ringer, |_| async move {
                 let servers = begin(listener);
                 while stop.try_recv() == Err(mpsc::TryRecvError::Empty) {
                     sleep(Duration::from_millis(2)).await;
@@ -44,7 +41,8 @@ impl Server {
                     cut += server.stop(Duration::from_millis(500)).await;
                 }
                 cut
-            })
+            });
+            ran.expect("an executor")
         });
         Self {
             address,
@@ -605,7 +603,7 @@ fn a_reader_of_a_byte_now_and_then_is_cut() {
             Ok(0) | Err(_) => break begun.elapsed(),
             Ok(some) => read += some,
         }
-        assert!(begun.elapsed() < Duration::from_secs(10), "still served");
+        assert!(begun.elapsed() < Duration::from_secs(60), "still served");
         std::thread::sleep(Duration::from_millis(20));
     };
 

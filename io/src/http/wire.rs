@@ -1,4 +1,4 @@
-//! A glommio stream as hyper wants to read and write it, noting when bytes moved.
+//! A stream as hyper wants to read and write it, noting when bytes moved.
 //!
 //! hyper's own timers must be `Send`; the notes kept here let the connection's task see a slow peer without them.
 
@@ -13,12 +13,12 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_io::{AsyncRead, AsyncWrite};
 use futures_rustls::server::TlsStream;
-use glommio::net::TcpStream;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use rollcall_core::limits;
 
 use super::Urgency;
 use super::places::Tally;
+use crate::runtime::TcpStream;
 use crate::stream::shut_down;
 
 /// Bytes taken from a socket at once.

@@ -9,8 +9,6 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use glommio::net::TcpStream;
-use glommio::timer::Timer;
 use rollcall_core::limits;
 use rollcall_core::link::{Backoff, Failed, Meant, Reason, Refusal};
 use rollcall_core::names::NodeId;
@@ -22,6 +20,7 @@ use crate::clock::Clock;
 use crate::executor::rt;
 use crate::host::random;
 use crate::reach;
+use crate::runtime::{TcpStream, Timer};
 use crate::wire::Wire;
 
 /// An address that is dialled.
@@ -132,7 +131,10 @@ impl Dialling {
                     }
                 }
                 Err(Unreached::Refused(Failed::RefusedByPeer(Reason::Myself))) => {
-                    tracing::info!(address = &*self.address, "that is this node itself");
+                    tracing::info!(
+                        address = &*self.address,
+                        "not connecting to a peer address that is this node"
+                    );
                     return;
                 }
                 Err(unreached) => {
@@ -169,8 +171,8 @@ impl Dialling {
         }
         let address = &*self.address;
         match unreached {
-            Unreached::Refused(_) => tracing::warn!(address, why, "no link, dialling on"),
-            _ => tracing::info!(address, why, "node not reached, dialling on"),
+            Unreached::Refused(_) => tracing::warn!(address, why, "peer link refused; retrying"),
+            _ => tracing::info!(address, why, "peer unreachable; retrying"),
         }
         self.told.replace(why);
     }
@@ -210,14 +212,14 @@ impl Dialling {
         tracing::warn!(
             peer,
             relay,
-            "no way to that node but through another: look at the network between the two"
+            "peer reachable only through a relay; check the network between the two nodes"
         );
         rt::spawn(Rc::clone(self).look_for_its_way(Rc::clone(&link)));
         Some(link)
     }
 
     async fn reach_itself(&self, links: &Links) -> Result<Rc<Link>, Unreached> {
-        let mut last = Unreached::Network("its name has no address".to_owned());
+        let mut last = Unreached::Network("the host name has no address".to_owned());
         for address in resolve(&self.address).await? {
             let met = match connect(address).await {
                 Ok(way) => self.meet(links, way).await,
@@ -263,8 +265,8 @@ impl Dialling {
                 return Link::dialled(way, peer, unread, &links.0).map_err(Unreached::Refused);
             }
             Err(Unmet::Failed(failed)) => Unreached::Refused(failed),
-            Err(Unmet::Gone) => Unreached::Network("it closed the connection".to_owned()),
-            Err(Unmet::Silent) => Unreached::Network("it did not say who it is".to_owned()),
+            Err(Unmet::Gone) => Unreached::Network("the peer closed the connection".to_owned()),
+            Err(Unmet::Silent) => Unreached::Network("the handshake timed out".to_owned()),
         };
         way.wire.end();
         Err(why)
@@ -290,9 +292,7 @@ pub(super) async fn connect(address: SocketAddr) -> Result<Way, Unreached> {
     })
 }
 
-/// What the kernel said, without the runtime's words around it.
-fn unreached(error: glommio::GlommioError<()>) -> Unreached {
-    let error = std::io::Error::from(error);
+fn unreached(error: std::io::Error) -> Unreached {
     match error.kind() {
         ErrorKind::ConnectionRefused => Unreached::Closed(error.to_string()),
         _ => Unreached::NoWay(error.to_string()),
@@ -315,7 +315,7 @@ impl Pause {
                 return Poll::Ready(());
             }
             self.waker.replace(Some(context.waker().clone()));
-            Pin::new(&mut timer).poll(context).map(|_| ())
+            Pin::new(&mut timer).poll(context)
         })
         .await;
         self.waker.take();

@@ -15,7 +15,8 @@ use super::relay;
 use super::strangers::{Stranger, Strangers};
 use crate::clock::Clock;
 use crate::executor::rt;
-use crate::stream::{accepting_socket, canonical};
+use crate::runtime;
+use crate::stream::canonical;
 use crate::wire::Wire;
 
 /// The listening side of a node. It stays open until the process ends.
@@ -33,24 +34,28 @@ pub(super) enum Unmet {
 
 impl Door {
     /// Begins to accept on this executor.
-    pub fn open(local: &Arc<Local>, listeners: Vec<TcpListener>) -> Self {
+    pub fn open(local: &Arc<Local>, listeners: Vec<TcpListener>) -> std::io::Result<Self> {
         let strangers = Rc::new(RefCell::default());
         for listener in listeners {
+            let listener = runtime::TcpListener::from_std(listener)?;
             let accepting = accept_all(Arc::clone(local), listener, Rc::clone(&strangers));
             rt::spawn(accepting);
         }
-        Self(())
+        Ok(Self(()))
     }
 }
 
-async fn accept_all(local: Arc<Local>, listener: TcpListener, strangers: Rc<RefCell<Strangers>>) {
-    let listener = accepting_socket(listener);
+async fn accept_all(
+    local: Arc<Local>,
+    listener: runtime::TcpListener,
+    strangers: Rc<RefCell<Strangers>>,
+) {
     loop {
         let stream = match listener.accept().await {
             Ok(stream) => stream,
             Err(error) => {
                 // Out of descriptors, as a rule: others may close meanwhile.
-                tracing::warn!(%error, "cannot accept links");
+                tracing::warn!(%error, "cannot accept peer connections");
                 rt::sleep(limits::ACCEPT_RETRY).await;
                 continue;
             }
@@ -65,7 +70,7 @@ async fn accept_all(local: Arc<Local>, listener: TcpListener, strangers: Rc<RefC
             wire: Rc::clone(&wire),
         });
         if let Some(other) = given_way {
-            let why = "as many others are saying who they are as may at a time";
+            let why = "too many handshakes are in progress";
             local.tell_of_stranger(other.from, Reason::Full, why);
             other.wire.end();
         }
@@ -131,7 +136,7 @@ async fn greet(
     let greeted = wire.greet(tls, unread).await;
     greeted.map_err(|error| match error.get_ref() {
         Some(why) => unmet(why.to_string()),
-        None => unmet("it ended the connection, as a node does that has no certificate".to_owned()),
+        None => unmet("the peer closed the connection; it probably has no certificate".to_owned()),
     })
 }
 
@@ -139,12 +144,12 @@ fn turn_away(local: &Local, wire: &Wire, from: SocketAddr, unmet: &Unmet) {
     match unmet {
         Unmet::Failed(failed) => local.tell_of_refusal(from, failed),
         Unmet::Gone => {
-            let why = "it has gone without saying who it is";
+            let why = "the peer closed the connection before the handshake";
             local.tell_of_stranger(from, Reason::Silence, why);
         }
         Unmet::Silent => {
             let patience = limits::LINK_HANDSHAKE_MAX.as_secs();
-            let why = format!("it did not say who it is within {patience} s");
+            let why = format!("the handshake timed out after {patience} s");
             local.tell_of_stranger(from, Reason::Silence, &why);
         }
     }
@@ -164,10 +169,7 @@ fn admit(local: &Local, wire: &Wire, peer: Peer, unread: Vec<u8>, from: SocketAd
     };
     if let Err(back) = local.hand_over(arrived) {
         let (arrived, reason) = *back;
-        let why = format!(
-            "{} is the purpose of its link: {reason}",
-            arrived.peer.hello.purpose
-        );
+        let why = format!("link purpose {}: {reason}", arrived.peer.hello.purpose);
         local.tell_of_stranger(from, reason, &why);
         arrived.wire.refuse(reason);
     }

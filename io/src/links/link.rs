@@ -47,7 +47,7 @@ impl fmt::Display for SendError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NotConnected => f.write_str("no link to that node is up"),
-            Self::Full => f.write_str("as much as may waits for that node already"),
+            Self::Full => f.write_str("the send queue for that node is full"),
             Self::TooLong { bytes } => {
                 let max = limits::LINK_FRAME_BYTES_MAX;
                 write!(f, "frame of {bytes} bytes: limit is {max}")
@@ -75,9 +75,9 @@ impl fmt::Display for AskError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unsent(error) => error.fmt(f),
-            Self::Silent => f.write_str("no reply in time"),
-            Self::Ended => f.write_str("the link ended before the reply came"),
-            Self::Unserved => f.write_str("the other side has no reply to that"),
+            Self::Silent => f.write_str("the request timed out"),
+            Self::Ended => f.write_str("the link closed before the response arrived"),
+            Self::Unserved => f.write_str("the peer cannot handle the request"),
         }
     }
 }
@@ -116,19 +116,19 @@ pub(super) enum End {
 impl fmt::Display for End {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Closed => f.write_str("closed by the other side"),
+            Self::Closed => f.write_str("closed by the peer"),
             Self::Broken(error) => f.write_str(error),
             Self::Rubbish(error) => error.fmt(f),
-            Self::Silent(silence) => write!(f, "no sign of life for {} s", silence.as_secs()),
+            Self::Silent(silence) => write!(f, "no heartbeat for {} s", silence.as_secs()),
             Self::Full => write!(
                 f,
-                "it took nothing for {} s",
+                "the peer read nothing for {} s",
                 limits::LINK_FULL_MAX.as_secs()
             ),
-            Self::Refused(reason) => write!(f, "it refuses us: {reason}"),
-            Self::LetGo => f.write_str("not wanted any more"),
-            Self::Direct => f.write_str("no relay is needed any more"),
-            Self::Cut => f.write_str("cut, for not all of it was taken"),
+            Self::Refused(reason) => write!(f, "refused by the peer: {reason}"),
+            Self::LetGo => f.write_str("no longer needed"),
+            Self::Direct => f.write_str("replaced by a direct link"),
+            Self::Cut => f.write_str("closed because a message could not be queued"),
         }
     }
 }
@@ -208,7 +208,10 @@ impl Link {
             from,
         } = arrived;
         let way = Way {
-            wire: wire.plug(),
+            // The reactor refuses a socket only when the host is out of memory or watches.
+            wire: wire
+                .plug()
+                .map_err(|_| Failed::RefusedByPeer(Reason::Full))?,
             address: from,
             relay: None,
         };
@@ -308,7 +311,7 @@ impl Link {
         let end = self.read().await;
         if let (End::Rubbish(error), Some(entry)) = (&end, &*self.entry.borrow()) {
             let peer = &*self.peer.hello.identity.name;
-            tracing::warn!(peer, %error, "cut, for what it says cannot be read");
+            tracing::warn!(peer, %error, "closed because a message cannot be decoded");
             entry.count_unreadable();
         }
         self.end(end);

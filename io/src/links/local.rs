@@ -124,7 +124,7 @@ impl Local {
             tracing::warn!(
                 peer = name,
                 ahead_ms,
-                "the clock of a node is not ours: set both right"
+                "a peer's clock differs from this node's; synchronize both clocks"
             );
         }
     }
@@ -161,7 +161,7 @@ impl Local {
 
     fn warn(&self, from: SocketAddr, reason: Reason, why: &str) {
         if let Some(unsaid) = self.may_tell(from, reason) {
-            tracing::warn!(%from, why, unsaid, "no link");
+            tracing::warn!(%from, why, unsaid, "peer link refused");
         }
     }
 

@@ -120,7 +120,9 @@ impl Parcels {
         if outbox.parcels.len() >= limits::OUTBOX_PARCELS_MAX {
             outboxes.remove(&node);
             let node_id = format!("{:016x}", node.0);
-            tracing::warn!(node = node_id, "cut, for too much waits for it");
+            let link = self.links.link_to(node);
+            let peer = link.as_ref().map(|link| &*link.peer().hello.identity.name);
+            tracing::warn!(node = node_id, peer, "closing peer link: send queue full");
             return self.links.cut(node);
         }
         outbox.parcels.push_back(parcel);
@@ -201,7 +203,7 @@ impl Service for Post {
                 tracing::error!(
                     slot = parcel.slot.0,
                     bytes,
-                    "never said, for it is too long"
+                    "dropping a peer message that exceeds the size limit"
                 );
                 out.truncate(before);
             }

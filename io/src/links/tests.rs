@@ -92,7 +92,7 @@ impl Node {
         let local = Local::new(identity(id, bound.address), secret(text), tls);
         let service = Rc::new(Echo::default());
         let links = Links::start(&local, Purpose::RAFT, Rc::clone(&service) as _, Vec::new());
-        Door::open(&local, bound.listeners);
+        Door::open(&local, bound.listeners).expect("a listener");
         Self {
             local,
             links: links.expect("a descriptor"),
@@ -281,7 +281,7 @@ fn a_link_that_is_refused_at_once_is_none_that_was_lost() {
         let bound = bound.expect("a free port");
         // It says who it is, and nobody there takes a link of any purpose.
         let local = Local::new(identity(2, bound.address), secret(SECRET), None);
-        Door::open(&local, bound.listeners);
+        Door::open(&local, bound.listeners).expect("a listener");
 
         one.links.keep(&bound.address.to_string());
         let refused = || local.register().counts().refused.into_values().sum::<u64>();
@@ -312,7 +312,7 @@ fn a_link_lands_on_the_executor_of_its_purpose() {
         });
         let core = core.expect("an executor");
         is_ready.recv().expect("it starts");
-        Door::open(&local, bound.listeners);
+        Door::open(&local, bound.listeners).expect("a listener");
 
         one.links.keep(&bound.address.to_string());
         one.reaches(2).await;

@@ -114,7 +114,7 @@ impl<F: Framing> Net<F> {
         if let Err(error) = self.transport.adopt(key, socket) {
             self.slots.remove(key);
             self.accepting.admission.leave(peer.ip());
-            tracing::warn!(%peer, %error, "connection refused: it cannot be watched");
+            tracing::warn!(%peer, %error, "connection refused: cannot register the socket");
             self.traffic.refused += 1;
             return None;
         }

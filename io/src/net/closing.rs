@@ -103,7 +103,7 @@ impl<F: Framing> Net<F> {
     pub(super) fn on_lost(&mut self) {
         tracing::error!(
             connections = self.slots.len(),
-            "the kernel has dropped completions for want of memory, connections of this core are closed"
+            "the kernel ran out of memory and dropped completions; closing this core's connections"
         );
         let keys: Vec<_> = self.slots.iter().map(|(key, _)| key).collect();
         for key in keys {

@@ -1,11 +1,11 @@
-//! The transport for kernels that lack what the ring needs: non-blocking sockets and a readiness queue.
+//! The transport on non-blocking sockets and epoll, for the epoll runtime and for kernels before 6.1.
 //!
-//! Simple rather than fast. A tiny ring of its own does one thing: it rings the core's bell when a socket is ready.
+//! It costs one system call per read and per send, where the ring transport batches them.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, IoSlice, Read};
 use std::net::{Shutdown, TcpListener};
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::time::Duration;
 
 use rollcall_core::limits;
@@ -15,7 +15,8 @@ use socket2::Socket as RawSocket;
 use super::outgoing::Flight;
 use super::settings::Settings;
 use super::transport::{Chunk, Event, Key, Transport, Trouble, lacks_resource};
-use crate::alarm::Alarm;
+use crate::executor::Ringer;
+use crate::runtime::Alarm;
 use crate::sys::{Epoll, TimerFd};
 
 /// Marks the timer among the ready; no slot is so large.
@@ -63,10 +64,10 @@ struct Socket {
 }
 
 impl PlainSockets {
-    /// Sockets that ring `bell` (an eventfd) and accept from `listeners`.
+    /// Sockets that wake their core through `ringer` and accept from `listeners`.
     pub(crate) fn new(
         listeners: Vec<TcpListener>,
-        bell: BorrowedFd<'_>,
+        ringer: &Ringer,
         settings: &Settings,
     ) -> io::Result<Self> {
         let epoll = Epoll::new()?;
@@ -75,7 +76,7 @@ impl PlainSockets {
         for listener in &listeners {
             listener.set_nonblocking(true)?;
         }
-        let alarm = Alarm::new(epoll.as_raw_fd(), bell)?;
+        let alarm = Alarm::new(&epoll, ringer)?;
         let no_event = libc::epoll_event { events: 0, u64: 0 };
         Ok(Self {
             epoll,

@@ -241,7 +241,7 @@ impl<F: Framing> Net<F> {
             return;
         };
         if lacks_resource(error) {
-            tracing::warn!(peer = %connection.peer, %error, "connection broken on our side");
+            tracing::warn!(peer = %connection.peer, %error, "connection failed because of a local error");
             self.cut(key, EndedBy::Us(Reason::LocalError));
             return;
         }
@@ -259,7 +259,7 @@ impl<F: Framing> Net<F> {
             let Some((key, connection)) = self.worst(Deadline::Frame, size) else {
                 return;
             };
-            tracing::warn!(peer = %connection.peer, bytes = connection.partial.len(), "begun frame cut: too many on this core");
+            tracing::warn!(peer = %connection.peer, bytes = connection.partial.len(), "closing connection: incomplete frames exceed this core's memory limit");
             self.cut(key, EndedBy::Us(Reason::PartialLimit));
         }
     }

@@ -129,7 +129,7 @@ impl<F: Framing> Net<F> {
                 let peer = connection.peer;
                 self.traffic.refused_plain += 1;
                 if let Some(unsaid) = self.tls.complaints.pass() {
-                    tracing::warn!(%peer, unsaid, "connection refused: the client speaks in the clear where TLS is required");
+                    tracing::warn!(%peer, unsaid, "connection refused: the client sent plaintext where TLS is required");
                 }
                 self.cut(key, EndedBy::Us(Reason::BadFrame));
                 return false;

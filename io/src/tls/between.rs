@@ -43,7 +43,8 @@ impl LinkTls {
 
     fn configs(&self) -> Result<BothSides, rustls::Error> {
         let configs = self.credentials.current().between;
-        configs.ok_or_else(|| rustls::Error::General("no authority of nodes".to_owned()))
+        configs
+            .ok_or_else(|| rustls::Error::General("no certificate authority for nodes".to_owned()))
     }
 }
 

@@ -43,7 +43,7 @@ impl Node {
             Parcels::start(&local, CoreId(core), cores, ringer).expect("a descriptor")
         };
         let parcels = (0..cores).map(start).collect();
-        Door::open(&local, bound.listeners);
+        Door::open(&local, bound.listeners).expect("a listener");
         Self {
             local,
             cores: parcels,

@@ -10,6 +10,7 @@ use rollcall_core::limits;
 
 use super::operation::{Completion, Operation, user_data};
 use crate::net::transport::{Key, Trouble};
+use crate::runtime::Runtime;
 
 /// Calls after which the end of a ring no longer waits for the kernel.
 const FINISH_CALLS_MAX: usize = 1_000;
@@ -46,7 +47,12 @@ pub(super) struct Queues {
 impl Queues {
     /// Empty queues that write to `bell` (an eventfd) once [`Self::prepare_sleep`] said so.
     pub(super) fn new(bell: BorrowedFd<'_>) -> io::Result<Self> {
-        let mut ring = build_ring(limits::RING_SUBMISSIONS, limits::RING_COMPLETIONS)?;
+        let Runtime::IoUring(sizes) = Runtime::current() else {
+            return Err(io::Error::other(
+                "the ring transport needs the io_uring runtime",
+            ));
+        };
+        let mut ring = build_ring(sizes.submissions, sizes.completions)?;
         ring.submitter().register_eventfd(bell.as_raw_fd())?;
         ring.completion().disable_eventfd();
         Ok(Self {

@@ -1,0 +1,192 @@
+//! Fits a node's rings into the locked-memory limit (`RLIMIT_MEMLOCK`).
+//!
+//! Linux before 5.12 and from 6.14 on charges rings to that limit. All processes of a user share it, so the limit alone does not say what is
+//! free. This module asks the kernel.
+
+use std::io;
+use std::os::unix::net::UnixDatagram;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use io_uring::IoUring;
+use rollcall_core::limits;
+
+use crate::listener::take_host_lock;
+use crate::sys::{self, Pages};
+
+/// The buffer that each of an executor's three rings registers. glommio takes no less.
+pub(crate) const REGISTERED_BYTES: usize = 64 << 10;
+/// glommio refuses to start below this limit, whatever the kernel charges.
+const LIMIT_BYTES_MIN: u64 = 512 << 10;
+/// The executors that are not data cores: control and Raft.
+const OTHER_EXECUTORS: u64 = 2;
+/// How long to wait for the rings of a process that has just exited. The kernel frees them in the background.
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long to wait for another node of this user to create its rings.
+const START_LOCK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The number of entries in a node's rings. Smaller rings cost more system calls in a burst, and lose nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RingSizes {
+    /// Submission entries of each of an executor's three rings.
+    pub(crate) executor_entries: u32,
+    /// Submission entries of a network ring. A core has one for Bolt and one for gRPC.
+    pub(crate) submissions: u32,
+    /// Completion entries of a network ring.
+    pub(crate) completions: u32,
+}
+
+impl RingSizes {
+    pub(crate) const FULL: Self = Self::divided_by(1);
+    const SMALLEST: Self = Self::divided_by(8);
+
+    const fn divided_by(divisor: u32) -> Self {
+        Self {
+            executor_entries: 1024 / divisor,
+            submissions: limits::RING_SUBMISSIONS / divisor,
+            completions: limits::RING_COMPLETIONS / divisor,
+        }
+    }
+
+    /// The most locked memory that a node with so many data cores uses.
+    fn node_bytes(self, cores: usize, page_bytes: u64) -> u64 {
+        let pages = |bytes: u64| bytes.next_multiple_of(page_bytes);
+        let entries = |submissions: u32| pages(64 * u64::from(submissions));
+        let queues = |submissions: u32, completions: u32| {
+            pages(512 + 4 * u64::from(submissions) + 16 * u64::from(completions))
+        };
+        let depth = self.executor_entries;
+        // Linux before 5.12 rounds up to a power of two. It has no network rings.
+        let runtime_ring = entries(depth) + queues(depth, 2 * depth).next_power_of_two();
+        let executor = 3 * (runtime_ring + pages(REGISTERED_BYTES as u64));
+        let network_ring = entries(self.submissions)
+            + queues(self.submissions, self.completions)
+            + pages(16 * u64::from(limits::RECEIVE_BUFFERS));
+        // The journal's ring and the alarm of the DNS sockets.
+        let tiny_rings = 2 * (entries(2) + queues(2, 4));
+        OTHER_EXECUTORS * executor + cores as u64 * (executor + 2 * network_ring + tiny_rings)
+    }
+}
+
+/// Ring sizes that fit.
+#[derive(Debug)]
+pub(crate) struct Fit {
+    pub(crate) sizes: RingSizes,
+    /// Keeps other nodes of this user from counting on the same free memory. Hold it until all rings exist.
+    pub(crate) _start_lock: Option<UnixDatagram>,
+}
+
+/// Even the smallest rings do not fit.
+#[derive(Debug)]
+pub(crate) struct Shortage {
+    pub(crate) limit_bytes: u64,
+    pub(crate) needed_bytes: u64,
+}
+
+/// Finds ring sizes for a node with so many data cores.
+pub(crate) fn fit(cores: usize) -> Result<Fit, Shortage> {
+    let (limit_bytes, page_bytes) = (sys::locked_memory_limit(), sys::page_bytes());
+    let needed_bytes = RingSizes::SMALLEST.node_bytes(cores, page_bytes);
+    let shortage = Shortage {
+        limit_bytes,
+        needed_bytes,
+    };
+    if limit_bytes < LIMIT_BYTES_MIN {
+        return Err(shortage);
+    }
+    if limit_bytes == u64::MAX || !are_rings_charged(limit_bytes) {
+        return Ok(Fit {
+            sizes: RingSizes::FULL,
+            _start_lock: None,
+        });
+    }
+    if limit_bytes < needed_bytes {
+        return Err(shortage);
+    }
+    let name = format!("locked-memory/{}", sys::user_id());
+    let _start_lock = take_host_lock(&name, START_LOCK_TIMEOUT).ok();
+    let started = Instant::now();
+    let mut meter = None;
+    loop {
+        meter = meter.or_else(|| IoUring::new(1).ok());
+        let is_free = |bytes| {
+            let can_lock = |ring| can_lock(ring, bytes).is_ok();
+            bytes <= limit_bytes && meter.as_ref().is_some_and(can_lock)
+        };
+        if let Some(sizes) = choose(cores, page_bytes, is_free) {
+            return Ok(Fit { sizes, _start_lock });
+        }
+        if started.elapsed() >= RELEASE_TIMEOUT {
+            return Err(shortage);
+        }
+        thread::sleep(RELEASE_TIMEOUT / 10);
+    }
+}
+
+/// The largest rings that leave half of the free memory to the user's other processes, or else the smallest if they fit.
+fn choose(cores: usize, page_bytes: u64, is_free: impl Fn(u64) -> bool) -> Option<RingSizes> {
+    let bytes = |sizes: RingSizes| sizes.node_bytes(cores, page_bytes);
+    let mut larger = [1, 2, 4].map(RingSizes::divided_by).into_iter();
+    let generous = larger.find(|&sizes| is_free(2 * bytes(sizes)));
+    generous.or_else(|| is_free(bytes(RingSizes::SMALLEST)).then_some(RingSizes::SMALLEST))
+}
+
+/// Tries a ring under a limit of zero. Kernel versions do not tell: vendors backport, and `CAP_IPC_LOCK` is exempt.
+fn are_rings_charged(limit_bytes: u64) -> bool {
+    if sys::set_locked_memory_limit(0).is_err() {
+        return true;
+    }
+    let ring = IoUring::new(1);
+    // A process may always return to its earlier soft limit.
+    let _ = sys::set_locked_memory_limit(limit_bytes);
+    ring.is_err()
+}
+
+/// Registers so many bytes of buffers and releases them. They are charged as rings are, but released at once.
+#[expect(unsafe_code, reason = "the kernel pins the registered memory")]
+fn can_lock(ring: &IoUring, bytes: u64) -> io::Result<()> {
+    // Each entry is charged, although all name the same pages. Linux 5.8 takes 1,024 entries.
+    let entry_bytes = (bytes.div_ceil(1024) as usize).next_multiple_of(REGISTERED_BYTES);
+    let pages = Pages::new(entry_bytes)?;
+    pages.avoid_huge_pages();
+    let entry = libc::iovec {
+        iov_base: pages.start().cast(),
+        iov_len: entry_bytes,
+    };
+    let entries = vec![entry; bytes.div_ceil(entry_bytes as u64) as usize];
+    // SAFETY: no operation is ever submitted to this ring, so the kernel does not touch the buffers.
+    unsafe { ring.submitter().register_buffers(&entries) }?;
+    ring.submitter().unregister_buffers()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const KIB: u64 = 1 << 10;
+    const MIB: u64 = 1 << 20;
+
+    #[test]
+    fn the_documented_need_per_core_is_the_computed_one() {
+        let need_kib = |sizes: RingSizes| {
+            let [fixed, with_one] = [0, 1].map(|cores| sizes.node_bytes(cores, 4 * KIB) / KIB);
+            (fixed, with_one - fixed)
+        };
+
+        assert_eq!(need_kib(RingSizes::FULL), (1152, 1264));
+        assert_eq!(need_kib(RingSizes::SMALLEST), (480, 360));
+    }
+
+    #[test]
+    fn rings_shrink_to_what_is_free() {
+        let completions = |cores, free| {
+            choose(cores, 4 * KIB, |bytes| bytes <= free).map(|sizes| sizes.completions)
+        };
+
+        assert_eq!(completions(2, 8 * MIB), Some(16_384));
+        assert_eq!(completions(4, 8 * MIB), Some(8_192));
+        assert_eq!(completions(16, 8 * MIB), Some(2_048));
+        assert_eq!(completions(16, 64 * MIB), Some(16_384));
+        assert_eq!(completions(32, 8 * MIB), None);
+    }
+}

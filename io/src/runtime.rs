@@ -1,0 +1,110 @@
+//! The seam between this crate and the async runtime: glommio on io_uring, or tokio on epoll where io_uring is not usable.
+//!
+//! Each executor is one thread with its own reactor, on either runtime. Only this module and its children name the two crates;
+//! [`crate::probe`] selects one for the process.
+
+mod alarm;
+mod counter;
+mod net;
+mod task;
+
+use std::cell::Cell;
+use std::future::Future;
+use std::io;
+use std::panic::resume_unwind;
+use std::time::Duration;
+
+use glommio::{LocalExecutorBuilder, Placement, PoolPlacement};
+
+pub(crate) use self::alarm::Alarm;
+pub(crate) use self::counter::Readable;
+pub(crate) use self::net::{TcpListener, TcpStream, UdpSocket};
+pub(crate) use self::task::{JoinHandle, Timer, spawn, spawn_blocking, yield_now, yield_to_io};
+
+use crate::locked_memory::{REGISTERED_BYTES, RingSizes};
+use crate::sys;
+
+/// A runtime, with its parameters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Runtime {
+    /// glommio, with rings of these sizes.
+    IoUring(RingSizes),
+    /// tokio's single-threaded runtime. Nothing on such a thread may use io_uring.
+    Epoll,
+}
+
+thread_local! {
+    static CURRENT: Cell<Runtime> = const { Cell::new(Runtime::IoUring(RingSizes::FULL)) };
+}
+
+impl Runtime {
+    /// The runtime of this thread's executor. A thread without an executor may use io_uring.
+    pub(crate) fn current() -> Self {
+        CURRENT.get()
+    }
+
+    /// The name that operators see.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::IoUring(_) => "io_uring",
+            Self::Epoll => "epoll",
+        }
+    }
+
+    /// Makes this thread an executor, pinned to `cpu` if there is one, and runs `main` to its end.
+    ///
+    /// `main` is called on the executor. Blocking work gets one unpinned thread, so that it runs in order and never on a data core's CPU.
+    pub(crate) fn run<T>(
+        self,
+        name: &str,
+        cpu: Option<usize>,
+        main: impl FnOnce() -> T,
+    ) -> io::Result<T::Output>
+    where
+        T: Future + 'static,
+    {
+        CURRENT.set(self);
+        match self {
+            Self::IoUring(sizes) => {
+                let placement = cpu.map_or(Placement::Unbound, Placement::Fixed);
+                let executor = LocalExecutorBuilder::new(placement)
+                    .name(name)
+                    .io_memory(REGISTERED_BYTES)
+                    .ring_depth(sizes.executor_entries as usize)
+                    .blocking_thread_pool_placement(PoolPlacement::Unbound(1))
+                    .make()?;
+                Ok(executor.run(async { main().await }))
+            }
+            Self::Epoll => run_on_epoll(name, cpu, main),
+        }
+    }
+}
+
+fn run_on_epoll<T: Future + 'static>(
+    name: &str,
+    cpu: Option<usize>,
+    main: impl FnOnce() -> T,
+) -> io::Result<T::Output> {
+    let all_cpus = sys::allowed_cpus()?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_io()
+        .enable_time()
+        .max_blocking_threads(1)
+        .thread_keep_alive(Duration::from_secs(3600))
+        .thread_name(format!("{name}-io"))
+        // If this fails the thread shares the executor's CPU, which is only slower.
+        .on_thread_start(move || drop(sys::set_allowed_cpus(&all_cpus)))
+        .build()?;
+    if let Some(cpu) = cpu {
+        sys::set_allowed_cpus(&[cpu])?;
+    }
+    // As a task, `main` queues behind the other tasks when it yields, as it does on glommio.
+    let ended = runtime.block_on(async {
+        let tasks = tokio::task::LocalSet::new();
+        let main = async { tokio::task::spawn_local(main()).await };
+        tasks.run_until(main).await
+    });
+    // Blocking work may be stuck on a failing disk, and must not keep the process from exiting.
+    runtime.shutdown_background();
+    Ok(ended.unwrap_or_else(|error| resume_unwind(error.into_panic())))
+}

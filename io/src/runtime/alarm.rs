@@ -1,0 +1,149 @@
+//! Wakes a sleeping core when one of its epoll instances has events.
+//!
+//! A core sleeps on its bell alone, so the readiness of the plain transport and of the DNS sockets has to ring that bell.
+
+use std::fs::File;
+use std::io;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::task::{Context, Poll, Wake, Waker};
+
+use io_uring::{IoUring, opcode, types};
+use tokio::io::unix::AsyncFd;
+
+use super::{Runtime, counter};
+use crate::executor::Ringer;
+use crate::sys::{self, Epoll};
+
+/// Rings the bell once per [`Alarm::arm`].
+pub(crate) struct Alarm {
+    watcher: Watcher,
+    is_armed: bool,
+}
+
+enum Watcher {
+    /// glommio cannot wait for an epoll instance, but a tiny ring can.
+    IoUring { ring: Box<IoUring>, epoll: OwnedFd },
+    Epoll {
+        epoll: AsyncFd<File>,
+        signal: Arc<Signal>,
+    },
+}
+
+/// The waker that the reactor calls.
+struct Signal {
+    ringer: Ringer,
+    has_fired: AtomicBool,
+}
+
+impl Wake for Signal {
+    fn wake(self: Arc<Self>) {
+        self.has_fired.store(true, Relaxed);
+        self.ringer.ring();
+    }
+}
+
+impl Alarm {
+    pub(crate) fn new(epoll: &Epoll, ringer: &Ringer) -> io::Result<Self> {
+        let epoll = epoll.as_fd().try_clone_to_owned()?;
+        let watcher = match Runtime::current() {
+            Runtime::IoUring(_) => {
+                let ring = Box::new(IoUring::new(2)?);
+                let bell = ringer.descriptor().as_raw_fd();
+                ring.submitter().register_eventfd(bell)?;
+                Watcher::IoUring { ring, epoll }
+            }
+            Runtime::Epoll => Watcher::Epoll {
+                epoll: counter::watch(epoll.into())?,
+                signal: Arc::new(Signal {
+                    ringer: ringer.clone(),
+                    has_fired: AtomicBool::new(false),
+                }),
+            },
+        };
+        Ok(Self {
+            watcher,
+            is_armed: false,
+        })
+    }
+
+    /// Disarms the alarm if it has fired.
+    pub(crate) fn acknowledge(&mut self) {
+        let has_fired = match &mut self.watcher {
+            Watcher::IoUring { ring, .. } => ring.completion().next().is_some(),
+            Watcher::Epoll { signal, .. } => signal.has_fired.swap(false, Relaxed),
+        };
+        self.is_armed &= !has_fired;
+    }
+
+    /// Whether the next event will ring the bell. While it is true, no event has been seen.
+    pub(crate) fn is_armed(&self) -> bool {
+        self.is_armed
+    }
+
+    /// Makes events ring the bell, also those that are already there. If it returns false, the caller must poll instead of sleeping.
+    pub(crate) fn arm(&mut self) -> bool {
+        self.acknowledge();
+        self.is_armed = self.is_armed
+            || match &mut self.watcher {
+                Watcher::IoUring { ring, epoll } => poll_in_ring(ring, epoll),
+                Watcher::Epoll { epoll, signal } => poll_in_reactor(epoll, signal),
+            };
+        self.is_armed
+    }
+}
+
+#[expect(
+    unsafe_code,
+    reason = "the entry names a descriptor that must stay open"
+)]
+fn poll_in_ring(ring: &mut IoUring, epoll: &OwnedFd) -> bool {
+    let entry = opcode::PollAdd::new(types::Fd(epoll.as_raw_fd()), libc::EPOLLIN as u32).build();
+    // SAFETY: the descriptor is closed together with this ring, and the entry points to no memory.
+    let pushed = unsafe { ring.submission().push(&entry).is_ok() };
+    pushed && ring.submit().is_ok()
+}
+
+fn poll_in_reactor(epoll: &AsyncFd<File>, signal: &Arc<Signal>) -> bool {
+    let waker = Waker::from(Arc::clone(signal));
+    loop {
+        match epoll.poll_read_ready(&mut Context::from_waker(&waker)) {
+            Poll::Pending => return true,
+            // The reactor is edge-triggered and would not report leftover events again, so ask the kernel before clearing.
+            Poll::Ready(Ok(mut ready)) if !sys::is_readable(epoll.as_fd()) => ready.clear_ready(),
+            Poll::Ready(_) => return false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::os::unix::net::UnixStream;
+
+    use super::*;
+    use crate::runtime::Readable;
+
+    #[test]
+    fn on_epoll_new_events_ring_the_bell_and_leftover_events_prevent_sleep() {
+        let ran = Runtime::Epoll.run("test", None, || async {
+            let (mut near, mut far) = UnixStream::pair()?;
+            let (ringer, epoll) = (Ringer::new()?, Epoll::new()?);
+            let bell = Readable::new(ringer.descriptor().try_clone_to_owned()?.into())?;
+            epoll.add(near.as_fd(), libc::EPOLLIN as u32, 0)?;
+            let mut alarm = Alarm::new(&epoll, &ringer)?;
+            for _ in 0..2 {
+                assert!(alarm.arm());
+                far.write_all(b"ab")?;
+                bell.next().await;
+                near.read_exact(&mut [0])?;
+                assert!(!alarm.arm(), "one byte is left");
+                near.read_exact(&mut [0])?;
+            }
+            io::Result::Ok(())
+        });
+
+        ran.expect("an executor").expect("descriptors");
+    }
+}

@@ -1,0 +1,108 @@
+//! Tasks and timers of the current executor.
+
+use std::future::{Future, poll_fn};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::thread;
+use std::time::Duration;
+
+use super::Runtime;
+
+/// The result of a task, or `None` if its executor stopped first. The task keeps running when the handle is dropped.
+pub(crate) enum JoinHandle<T> {
+    IoUring(glommio::task::JoinHandle<T>),
+    Epoll(tokio::task::JoinHandle<T>),
+}
+
+impl<T> Future for JoinHandle<T> {
+    type Output = Option<T>;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
+        match self.get_mut() {
+            Self::IoUring(task) => Pin::new(task).poll(context),
+            Self::Epoll(task) => Pin::new(task).poll(context).map(Result::ok),
+        }
+    }
+}
+
+/// Schedules a task. It never starts inside the caller's stack, as it would with glommio's `spawn_local`, so the caller may hold borrows.
+pub(crate) fn spawn<T: Future + 'static>(future: T) -> JoinHandle<T::Output> {
+    match Runtime::current() {
+        Runtime::IoUring(_) => {
+            let queue = glommio::executor().current_task_queue();
+            let task = glommio::spawn_local_into(future, queue);
+            JoinHandle::IoUring(task.expect("the queue of the running task exists").detach())
+        }
+        Runtime::Epoll => JoinHandle::Epoll(tokio::task::spawn_local(future)),
+    }
+}
+
+/// Runs `work` on the executor's thread for blocking work. A panic there is the result.
+pub(crate) async fn spawn_blocking<R: Send + 'static>(
+    work: impl FnOnce() -> R + Send + 'static,
+) -> thread::Result<R> {
+    let work = move || catch_unwind(AssertUnwindSafe(work));
+    match Runtime::current() {
+        Runtime::IoUring(_) => glommio::executor().spawn_blocking(work).await,
+        Runtime::Epoll => {
+            let ended = tokio::task::spawn_blocking(work).await;
+            ended.unwrap_or_else(|cancelled| Err(Box::new(cancelled)))
+        }
+    }
+}
+
+/// Lets the tasks run that are ready, without a system call.
+pub(crate) async fn yield_now() {
+    if Runtime::current() != Runtime::Epoll {
+        return glommio::executor().yield_now().await;
+    }
+    // tokio's own `yield_now` calls `epoll_wait` each time.
+    let mut has_yielded = false;
+    poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
+/// Lets the other tasks run, and the reactor look for I/O.
+pub(crate) async fn yield_to_io() {
+    match Runtime::current() {
+        Runtime::IoUring(_) => glommio::executor().yield_task_queue_now().await,
+        Runtime::Epoll => tokio::task::yield_now().await,
+    }
+}
+
+/// A future that is ready after a duration, never before.
+pub(crate) enum Timer {
+    IoUring(glommio::timer::Timer),
+    Epoll(Pin<Box<tokio::time::Sleep>>),
+}
+
+impl Timer {
+    /// Longer durations are cut to this one, because glommio panics when a deadline overflows.
+    const DURATION_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+
+    pub(crate) fn new(duration: Duration) -> Self {
+        let duration = duration.min(Self::DURATION_MAX);
+        match Runtime::current() {
+            Runtime::IoUring(_) => Self::IoUring(glommio::timer::Timer::new(duration)),
+            Runtime::Epoll => Self::Epoll(Box::pin(tokio::time::sleep(duration))),
+        }
+    }
+}
+
+impl Future for Timer {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        match self.get_mut() {
+            Self::IoUring(timer) => Pin::new(timer).poll(context).map(drop),
+            Self::Epoll(timer) => timer.as_mut().poll(context),
+        }
+    }
+}
