@@ -1,0 +1,167 @@
+//! Nodes start on copies of the data directories that a release wrote, and everything stored there is served.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use rollcall_tests::truth::settled;
+use rollcall_tests::{Cluster, Options, Rollcall, eventually, http};
+use serde_json::Value as Json;
+
+use super::{assert_exports, entries, read, releases_with, rollcall, stdout};
+
+/// The recorded publishers never reconnect. With this setting they stay listed however slow the test host is.
+const GRACE: (&str, u32) = ("data.return_grace_ms", 600_000);
+
+/// Copies a data directory and restores its permissions, which git does not store.
+fn copy(from: &Path, to: &Path) {
+    let mode = if from.is_dir() {
+        fs::create_dir_all(to).expect("a writable folder");
+        for entry in entries(from) {
+            copy(&entry, &to.join(entry.file_name().expect("a name")));
+        }
+        0o700
+    } else {
+        fs::copy(from, to).expect("a writable folder");
+        0o600
+    };
+    fs::set_permissions(to, fs::Permissions::from_mode(mode)).expect("our own file");
+}
+
+fn json(text: &str) -> Json {
+    serde_json::from_str(text).unwrap_or_else(|error| panic!("{error} in {text}"))
+}
+
+/// The entries of a backup, in a form that ignores their order.
+fn backup_entries(text: &str) -> BTreeSet<String> {
+    let backup = json(text);
+    let lists = ["values", "clientsOff"].map(|name| backup[name].as_array().expect("a list"));
+    lists.into_iter().flatten().map(Json::to_string).collect()
+}
+
+/// Whether `found` has everything in `recorded`. Objects may have more fields.
+fn contains(found: &Json, recorded: &Json) -> bool {
+    match (found, recorded) {
+        (_, Json::Object(fields)) => fields.iter().all(|(name, it)| contains(&found[name], it)),
+        (Json::Array(found), Json::Array(items)) => {
+            let has = |item| found.iter().any(|it| contains(it, item));
+            found.len() == items.len() && items.iter().all(has)
+        }
+        _ => found == recorded,
+    }
+}
+
+/// Checks what a backup holds: operator settings, access keys, persistent instances and service settings.
+fn assert_has_metadata(node: &Rollcall, recording: &Path) {
+    let expected = json(&read(&recording.join("expected.json")));
+    let meta = node.addresses.meta;
+    let backup = stdout(&mut rollcall(["backup", "--http", &meta.to_string()]));
+    let recorded = read(&recording.join("backup.json"));
+    assert_eq!(backup_entries(&backup), backup_entries(&recorded));
+    let keys = http::get(meta, "/api/access").json();
+    assert!(contains(&keys, &expected["keys"]), "{keys}");
+    let off = http::get(meta, "/api/clientManager/query").body;
+    assert!(off.contains("10.0.0.7"), "{off}");
+
+    let get = |path: &str| {
+        http::get(
+            node.nacos(),
+            &format!("/nacos/v1/ns/{path}?serviceName=database"),
+        )
+    };
+    eventually("the persistent instances are listed", || {
+        let list = get("instance/list");
+        list.status == 200 && contains(&list.json()["hosts"], &expected["instances"])
+    });
+    assert_eq!(get("service").json()["protectThreshold"], 0.5);
+}
+
+/// Checks the whole content of a data directory, through one node.
+fn assert_is_whole(node: &Rollcall, recording: &Path) {
+    let expected = json(&read(&recording.join("expected.json")));
+    let lists: BTreeMap<String, Vec<String>> =
+        serde_json::from_value(expected["lists"].clone()).expect("providers by service");
+    let mut subscriber = node.client();
+    subscriber.subscribe_all(&lists.keys().cloned().collect::<Vec<_>>());
+    let mut pushed = BTreeMap::new();
+    while pushed.len() < lists.len() {
+        let list = subscriber.list();
+        let providers: Vec<_> = list.strings().iter().map(ToString::to_string).collect();
+        // The first push must be complete already.
+        pushed.entry(list.data_id.to_string()).or_insert(providers);
+    }
+    assert_eq!(pushed, lists);
+    assert_has_metadata(node, recording);
+
+    let register = |password: &str| {
+        let instance = "/nacos/v1/ns/instance?serviceName=orders&ip=10.0.3.1&port=80";
+        let target = format!("{instance}&username=orders&password={password}");
+        http::request(node.nacos(), "POST", &target, None).status
+    };
+    assert_eq!(register("wrong"), 403);
+    assert_eq!(
+        register(expected["secret"].as_str().expect("a secret")),
+        200
+    );
+    assert_eq!(node.metric("rollcall_journal_damages_total"), 0);
+    assert_eq!(node.metric("rollcall_operators_lost"), 0);
+}
+
+on_one_and_two_cores! {
+    fn the_data_directory_of_a_standalone_node_opens_whole(cores: usize) {
+        for release in releases_with("single") {
+            let recording = release.join("single");
+            let folder = tempfile::tempdir().expect("a temporary folder");
+            copy(&recording.join("n0"), folder.path());
+            let options = Options::cores(cores).with_nacos().set(GRACE.0, GRACE.1);
+
+            let node = Rollcall::on(options, folder.path());
+
+            assert_is_whole(&node, &recording);
+            assert_eq!(node.metric("rollcall_journal_gaps"), 0);
+        }
+    }
+}
+
+/// The nodes get free ports. They keep their identity, which is in the data directory, and announce their addresses to each other.
+#[test]
+fn the_data_directories_of_a_three_node_cluster_open_whole() {
+    for release in releases_with("cluster") {
+        let recording = release.join("cluster");
+        let expected = json(&read(&recording.join("expected.json")));
+        let cluster = Cluster::new().set(GRACE.0, GRACE.1);
+        for index in 0..3 {
+            copy(
+                &recording.join(format!("n{index}")),
+                &cluster.data_dir(index),
+            );
+        }
+
+        let nodes = cluster.start_all_with_nacos();
+        settled(&nodes);
+
+        for (index, node) in nodes.iter().enumerate() {
+            let status = http::get(node.addresses.meta, "/api/cluster").json();
+            assert_eq!(status["id"], expected["cluster"]);
+            assert_eq!(status["node"], expected["nodes"][format!("n{index}")]);
+            assert_is_whole(node, &recording);
+            assert_exports(node, &recording.join("metrics.txt"));
+        }
+    }
+}
+
+#[test]
+fn a_recorded_backup_restores_to_an_empty_node() {
+    for kind in ["single", "cluster"] {
+        for release in releases_with(kind) {
+            let recording = release.join(kind);
+            let node = Rollcall::with(Options::cores(1).with_nacos());
+            let meta = node.addresses.meta.to_string();
+
+            stdout(rollcall(["restore", "--http", &meta]).arg(recording.join("backup.json")));
+
+            assert_has_metadata(&node, &recording);
+        }
+    }
+}
