@@ -15,12 +15,13 @@ use rollcall::door::Door;
 use rollcall::error::{Error, Exit};
 use rollcall::status::StatusError;
 use rollcall::{completion, demo, host, journal, log, node, status, top};
+use rollcall_io::allocator::SmallPages;
 use tikv_jemallocator::Jemalloc;
 
 /// Gives back what departed clients held within seconds, also while nobody allocates; pipelined registrations cost a tenth
 /// less than with glibc's allocator, single ones and fan-outs as much.
 #[global_allocator]
-static ALLOCATOR: Jemalloc = Jemalloc;
+static ALLOCATOR: SmallPages<Jemalloc> = SmallPages(Jemalloc);
 
 fn main() -> ExitCode {
     die_in_one_line();
