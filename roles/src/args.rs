@@ -253,10 +253,20 @@ pub enum AccessOrder {
         /// Name of the key; `anonymous` applies to clients without a key
         name: String,
         /// Services that the key may publish
-        #[arg(long, value_name = "SERVICE,…", default_value = "")]
+        #[arg(
+            long,
+            value_name = "SERVICE,…",
+            default_value = "",
+            hide_default_value = true
+        )]
         publish: String,
         /// Services that the key may subscribe to
-        #[arg(long, value_name = "SERVICE,…", default_value = "")]
+        #[arg(
+            long,
+            value_name = "SERVICE,…",
+            default_value = "",
+            hide_default_value = true
+        )]
         subscribe: String,
         /// Admin role of the key: nothing, read, operate or administer
         #[arg(long, value_name = "ROLE", default_value = "nothing")]

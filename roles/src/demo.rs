@@ -83,9 +83,7 @@ pub fn show(
     let (happens, events) = mpsc::sync_channel(SERVICES.len());
     let by_signal = happens.clone();
     signal::on_stop(move || drop(by_signal.send(Event::Stop))).map_err(failed)?;
-    let address = |more| u32::from(first).checked_add(more).map(Ipv4Addr::from);
-    let addresses: Option<Vec<_>> = (0..u32::from(nodes.max(1))).map(address).collect();
-    let addresses = addresses.ok_or_else(|| {
+    let addresses = consecutive(first, nodes.max(1)).ok_or_else(|| {
         StatusError::Refused(format!(
             "--bind {first} leaves no room for {nodes} consecutive addresses; use a lower one"
         ))
@@ -95,6 +93,12 @@ pub fn show(
     demo.consume(&happens)?;
     tell(&what_to_try(&addresses))?;
     demo.play(&events, tell)
+}
+
+/// So many addresses from `first` on, unless the address space ends before.
+fn consecutive(first: Ipv4Addr, count: u8) -> Option<Vec<Ipv4Addr>> {
+    let address = |more| u32::from(first).checked_add(more).map(Ipv4Addr::from);
+    (0..u32::from(count)).map(address).collect()
 }
 
 impl Demo {
@@ -257,4 +261,17 @@ fn line(service: &str, what: &str) -> String {
 
 fn failed(error: std::io::Error) -> StatusError {
     StatusError::Refused(format!("cannot run the demo: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn node_addresses_are_consecutive_and_do_not_wrap() {
+        let two = vec![Ipv4Addr::LOCALHOST, Ipv4Addr::new(127, 0, 0, 2)];
+
+        assert_eq!(consecutive(Ipv4Addr::LOCALHOST, 2), Some(two));
+        assert_eq!(consecutive(Ipv4Addr::from(u32::MAX), 2), None);
+    }
 }

@@ -130,7 +130,11 @@ fn current(path: &Path, faults: &mut Vec<Fault>) -> Result<Current, JournalError
     };
     let era = numbered(path)?.pop();
     let era = era.ok_or_else(|| JournalError::Nothing(path.to_owned()))?;
-    let cores = numbered(&path.join(era.to_string()))?.pop();
+    // A directory whose number is too large for a core is not a shard.
+    let shards = numbered(&path.join(era.to_string()))?.into_iter();
+    let cores = shards
+        .filter_map(|core| u16::try_from(core).ok()?.checked_add(1))
+        .max();
     faults.push(Fault {
         path: file,
         place: None,
@@ -138,9 +142,7 @@ fn current(path: &Path, faults: &mut Vec<Fault>) -> Result<Current, JournalError
     });
     Ok(Current {
         era,
-        cores: cores.map_or(0, |last| {
-            u16::try_from(last).unwrap_or(u16::MAX).saturating_add(1)
-        }),
+        cores: cores.unwrap_or(0),
     })
 }
 

@@ -181,31 +181,15 @@ fn check_config_prints_warnings_to_standard_error_and_succeeds() {
 }
 
 #[test]
-fn a_journal_directory_with_the_highest_number_is_damage() {
+fn a_directory_with_a_huge_number_is_not_read_as_a_shard() {
     let data = tempfile::tempdir().expect("a temporary directory");
     let shard = data.path().join(format!("journal/0/{}", u64::MAX));
     std::fs::create_dir_all(shard).expect("a directory");
 
-    let (code, _, told) = output(rollcall(&["journal", "--verify"]).arg(data.path()));
+    let (code, printed, told) = output(rollcall(&["journal", "--verify"]).arg(data.path()));
 
     assert_eq!(code, Some(1), "{told}");
-}
-
-#[test]
-fn a_demo_that_runs_out_of_addresses_is_an_error() {
-    let (code, printed, told) = output(&mut rollcall(&[
-        "demo",
-        "--nodes",
-        "2",
-        "--bind",
-        "255.255.255.255",
-    ]));
-
-    assert_eq!((code, printed.as_str()), (Some(1), ""), "{told}");
-    assert!(
-        told.contains("no room for 2 consecutive addresses"),
-        "{told}"
-    );
+    assert!(printed.contains("generation 0, 0 cores"), "{printed}");
 }
 
 #[test]

@@ -14,7 +14,7 @@ use serde_json::json;
 const TOKEN: &str = "a-token-nobody-guesses";
 const TOKEN_VARIABLE: &str = "ROLLCALL__ADMIN__TOKEN";
 
-/// Every command that uses the admin API. The words in capitals stand for the files in `FILES`.
+/// Every command that uses the admin API. `SELF` stands for the address of the server under test, and other words in capitals for the files in `FILES`.
 const ADMIN_COMMANDS: [&str; 23] = [
     "status",
     "status --json",
@@ -31,7 +31,7 @@ const ADMIN_COMMANDS: [&str; 23] = [
     "meta recover --yes",
     "moves pause",
     "moves resume",
-    "center add west 127.0.0.1:1",
+    "center add west SELF",
     "center remove west",
     "backup",
     "restore BACKUP",
@@ -138,6 +138,7 @@ fn ok(body: &str) -> Vec<u8> {
 }
 
 fn command(line: &str, at: SocketAddr) -> Command {
+    let line = line.replace("SELF", &at.to_string());
     let mut command = Command::new(binary());
     command
         .args(line.split(' '))
@@ -467,7 +468,8 @@ fn a_node_refuses_every_command_without_valid_credentials() {
         let error = "authentication required: set ROLLCALL__ADMIN__TOKEN";
         assert_refused(line, &run(line, at, None), "", error);
     }
-    for line in CLIENT_COMMANDS {
+    // Listing service names needs no key.
+    for line in CLIENT_COMMANDS.into_iter().filter(|line| *line != "list") {
         assert_refused(line, &run(line, at, None), "", TOKEN_VARIABLE);
     }
     let wrong = run("backup", at, Some("another-token-of-some-length"));

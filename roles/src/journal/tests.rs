@@ -241,7 +241,7 @@ fn damage_is_told_with_file_and_place() {
         "{survey}"
     );
     let line = format!(
-        "  {}: bytes {from} to {to}: a checksum is wrong",
+        "  {}: bytes {from} to {to}: checksum mismatch",
         path.display()
     );
     assert!(
@@ -341,7 +341,7 @@ fn what_is_of_another_cluster_or_place_is_not_read() {
     assert_eq!(survey.damages(), 1);
     let told = survey.to_string();
     assert!(
-        told.contains("written as segment 1 of core 1, in another place"),
+        told.contains("written as segment 1 of core 1 and has been renamed or copied"),
         "{told}"
     );
     assert_eq!(survey.shards[0].publishers, 6);
