@@ -103,13 +103,13 @@ fn a_frozen_node_is_missed_and_found_again_and_misses_nobody_for_its_own_standst
     for node in &nodes[..2] {
         eventually("the frozen node is missed", || links(node).len() == 2);
         eventually("its log says so", || {
-            says(node, "link down", "no sign of life")
+            says(node, "link down", "no heartbeat")
         });
     }
     signal(nodes[2].pid(), "CONT");
 
     all_know_each_other(&nodes);
-    assert!(!says(&nodes[2], "link down", "no sign of life"));
+    assert!(!says(&nodes[2], "link down", "no heartbeat"));
     let lost = |node: &Rollcall| node.metric("rollcall_link_reconnects_total");
     // Those for Raft and data were missed, too.
     let lost = [lost(&nodes[0]), lost(&nodes[1])];
@@ -155,12 +155,12 @@ fn strangers_are_refused_counted_and_told_of_and_the_links_of_the_others_stay() 
         "cluster \\\"test\\\"",
         "the cluster secrets differ",
         "frame of",
-        "did not say who it is",
+        "handshake timed out",
     ] {
-        assert!(says(node, "no link", why), "{why}");
+        assert!(says(node, "peer link refused", why), "{why}");
     }
     eventually("both strangers know why", || {
-        let on = "no link, dialling on";
+        let on = "peer link refused; retrying";
         says(&other_name, on, "the peer belongs to another cluster")
             && says(&other_secret, on, "the cluster secrets differ")
     });
@@ -190,7 +190,7 @@ fn a_node_that_runs_no_meta_is_a_peer_and_one_with_a_copied_data_directory_is_no
     });
     assert!(says(
         &nodes[2],
-        "no link",
+        "peer link refused",
         "a copy of the other's data directory"
     ));
     // Each time that it dials it has one for a moment, until the other end has said why not.

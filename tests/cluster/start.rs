@@ -60,7 +60,7 @@ on_one_and_two_cores! {
 
         assert_eq!(code, Some(UNAVAILABLE), "{said}");
         let pid = node.pid();
-        let must = format!("is in use by process {pid}; stop it or give --data-dir another one");
+        let must = format!("is in use by process {pid}; stop it or choose another --data-dir");
         assert!(one_line(&said).ends_with(&must), "{said}");
     }
 
