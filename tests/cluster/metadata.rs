@@ -1,1 +1,416 @@
-//! Text that clients supply never ends a node.
+//! Text that clients supply stays text over every API, and no value that they supply ends a node.
+
+use std::io::{Read, Write};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
+
+use rollcall_core::limits;
+use rollcall_tests::http::{self, Reply};
+use rollcall_tests::program::free_port;
+use rollcall_tests::{Cluster, Options, PATIENCE, Rollcall, eventually};
+use serde_json::{Value as Json, json};
+
+/// Object keys to which optional features of serde_json give a meaning, and text that looks like the JSON around it.
+const KEYS: [&str; 3] = [
+    "$serde_json::private::RawValue",
+    "$serde_json::private::Number",
+    "\",\"hosts\":[]}",
+];
+/// A host name, so that the node does not run health checks against persistent instances.
+const HOST: &str = "provider.invalid";
+/// The naming APIs of Nacos 1, 2 and 3.
+const APIS: [&str; 3] = ["/nacos/v1/ns", "/nacos/v2/ns", "/nacos/v3/client/ns"];
+
+type Parameters<'a> = [(&'a str, &'a str)];
+
+fn start() -> Rollcall {
+    Rollcall::with(Options::cores(1).with_nacos())
+}
+
+fn escaped(text: &str) -> String {
+    text.bytes().map(|byte| format!("%{byte:02X}")).collect()
+}
+
+/// Sends a request about the instance at `HOST:80`.
+fn call(at: SocketAddr, method: &str, path: &str, service: &str, more: &Parameters<'_>) -> Reply {
+    let more: Vec<_> = more
+        .iter()
+        .map(|(name, value)| format!("&{name}={}", escaped(value)))
+        .collect();
+    let (service, more) = (escaped(service), more.concat());
+    let path = format!("{path}?serviceName={service}{more}&ip={HOST}&port=80");
+    http::request(at, method, &path, None)
+}
+
+#[track_caller]
+fn succeeds(reply: &Reply) {
+    assert_eq!(reply.status, 200, "{reply:?}");
+}
+
+/// The payload of a response, without the envelope of the later APIs.
+#[track_caller]
+fn data(api: &str, reply: &Reply) -> Json {
+    succeeds(reply);
+    match api == APIS[0] {
+        true => reply.json(),
+        false => reply.json()["data"].take(),
+    }
+}
+
+/// Checks that every API returns the one instance of a service with exactly this metadata.
+fn assert_served(at: SocketAddr, service: &str, metadata: &Json) {
+    let get = |api: &str, path: &str| call(at, "GET", &format!("{api}{path}"), service, &[]);
+    eventually("the instance is listed", || {
+        get(APIS[0], "/instance").status == 200
+    });
+    for api in APIS {
+        assert_eq!(data(api, &get(api, "/instance"))["metadata"], *metadata);
+        let list = data(api, &get(api, "/instance/list"));
+        let hosts = if api == APIS[2] {
+            &list
+        } else {
+            &list["hosts"]
+        };
+        assert_eq!(hosts.as_array().map(Vec::len), Some(1), "{list}");
+        assert_eq!(hosts[0]["metadata"], *metadata);
+        succeeds(&get(api, "/service"));
+        let deleted = call(at, "DELETE", &format!("{api}/service"), service, &[]);
+        assert_eq!(deleted.status, 400, "the service has an instance");
+    }
+    let query = json!({"serviceName": service});
+    let list = Grpc::connect(at).call("ServiceQueryRequest", &query);
+    assert_eq!(list["serviceInfo"]["hosts"][0]["metadata"], *metadata);
+}
+
+/// A gRPC client of Nacos that makes one call at a time. The node accepts gRPC on its HTTP port.
+struct Grpc {
+    socket: TcpStream,
+    next_stream: u32,
+}
+
+impl Grpc {
+    const DATA: u8 = 0;
+    const HEADERS: u8 = 1;
+    const SETTINGS: u8 = 4;
+    const END_STREAM: u8 = 1;
+    const END_HEADERS: u8 = 4;
+
+    fn connect(at: SocketAddr) -> Self {
+        let mut socket = TcpStream::connect(at).expect("the node listens");
+        socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+        let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+        socket.write_all(preface).expect("the node reads");
+        let mut client = Self {
+            socket,
+            next_stream: 1,
+        };
+        client.send(Self::SETTINGS, 0, 0, &[]);
+        client
+    }
+
+    fn send(&mut self, kind: u8, flags: u8, stream: u32, payload: &[u8]) {
+        let length = (payload.len() as u32).to_be_bytes();
+        let frame = [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat();
+        self.socket.write_all(&frame).expect("the node reads");
+    }
+
+    fn call(&mut self, kind: &str, body: &Json) -> Json {
+        let stream = self.next_stream;
+        self.next_stream += 2;
+        let headers = b"\x83\x86\x04\x10/Request/request";
+        self.send(Self::HEADERS, Self::END_HEADERS, stream, headers);
+        let metadata = field(2, &field(3, kind.as_bytes()));
+        let payload = [metadata, field(3, &field(2, body.to_string().as_bytes()))].concat();
+        let message = [&[0][..], &(payload.len() as u32).to_be_bytes(), &payload].concat();
+        for chunk in message.chunks(16 << 10) {
+            self.send(Self::DATA, 0, stream, chunk);
+        }
+        self.send(Self::DATA, Self::END_STREAM, stream, &[]);
+        let response = self.receive(stream);
+        // The JSON is the last field of the response.
+        let start = response.windows(13).position(|it| it == b"{\"resultCode\"");
+        serde_json::from_slice(&response[start.expect("a response")..]).expect("JSON")
+    }
+
+    fn receive(&mut self, stream: u32) -> Vec<u8> {
+        let mut data = Vec::new();
+        loop {
+            let mut head = [0; 9];
+            self.socket.read_exact(&mut head).expect("a frame");
+            let [high, middle, low, kind, flags, id @ ..] = head;
+            let mut payload = vec![0; u32::from_be_bytes([0, high, middle, low]) as usize];
+            self.socket.read_exact(&mut payload).expect("a frame");
+            match kind {
+                _ if u32::from_be_bytes(id) != stream => {}
+                Self::DATA => data.extend(payload),
+                Self::HEADERS if flags & Self::END_STREAM != 0 => return data,
+                _ => {}
+            }
+        }
+    }
+}
+
+/// A length-delimited protobuf field.
+fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
+    let (mut field, mut length) = (vec![number << 3 | 2], bytes.len());
+    while length >= 0x80 {
+        field.push(length as u8 | 0x80);
+        length >>= 7;
+    }
+    field.push(length as u8);
+    field.extend_from_slice(bytes);
+    field
+}
+
+/// Metadata as a client sends it, with the key at the top and in a nested object, and as the node returns it.
+fn nested(key: &str) -> (Json, Json) {
+    let inner = json!({key: "1"});
+    let returned = json!({key: "x", "nested": inner.to_string()});
+    (json!({key: "x", "nested": inner}), returned)
+}
+
+#[test]
+fn any_metadata_key_round_trips_over_every_http_api() {
+    let node = start();
+    let at = node.nacos();
+    for (api, key) in APIS.into_iter().flat_map(|api| KEYS.map(|key| (api, key))) {
+        let (sent, returned) = nested(key);
+        let (service, path) = (format!("{api}{key}"), format!("{api}/instance"));
+
+        succeeds(&call(
+            at,
+            "POST",
+            &path,
+            &service,
+            &[("metadata", &sent.to_string())],
+        ));
+
+        assert_served(at, &service, &returned);
+    }
+    let (path, pair) = (format!("{}/instance", APIS[0]), format!("{}=x", KEYS[0]));
+    succeeds(&call(at, "POST", &path, "updated", &[]));
+    succeeds(&call(at, "PUT", &path, "updated", &[("metadata", &pair)]));
+    eventually("the update is visible", || {
+        call(at, "GET", &path, "updated", &[])
+            .body
+            .contains(KEYS[0])
+    });
+    assert_served(at, "updated", &json!({KEYS[0]: "x"}));
+}
+
+#[test]
+fn any_metadata_key_round_trips_in_heartbeats_and_over_grpc() {
+    let node = start();
+    let at = node.nacos();
+    let mut grpc = Grpc::connect(at);
+    for key in KEYS {
+        let (sent, returned) = nested(key);
+        let instance = json!({"ip": HOST, "port": 80, "metadata": sent});
+        let [beating, connected] = ["beat", "grpc"].map(|way| format!("{way}{key}"));
+
+        let beat = [("beat", &*instance.to_string())];
+        succeeds(&call(
+            at,
+            "PUT",
+            "/nacos/v1/ns/instance/beat",
+            &beating,
+            &beat,
+        ));
+        let request =
+            json!({"serviceName": connected, "type": "registerInstance", "instance": instance});
+        assert_eq!(grpc.call("InstanceRequest", &request)["success"], true);
+
+        assert_served(at, &beating, &returned);
+        assert_served(at, &connected, &returned);
+    }
+}
+
+#[test]
+fn stored_metadata_survives_a_crash_and_a_backup() {
+    let mut node = start();
+    let at = node.nacos();
+    for key in KEYS {
+        let metadata = nested(key).0.to_string();
+        let more = [("metadata", &*metadata), ("ephemeral", "false")];
+        succeeds(&call(at, "POST", "/nacos/v1/ns/instance", key, &more));
+        succeeds(&call(at, "PUT", "/nacos/v1/ns/service", key, &more));
+    }
+
+    node.kill();
+    node.restart();
+    let restored = start();
+    let backup = http::get(node.addresses.meta, "/api/operators").body;
+    let reply = http::post(restored.addresses.meta, "/api/operators", &backup);
+
+    assert_eq!(reply.json()["success"], true, "{reply:?}");
+    for (at, key) in [at, restored.nacos()]
+        .into_iter()
+        .flat_map(|at| KEYS.map(|key| (at, key)))
+    {
+        let returned = nested(key).1;
+        assert_served(at, key, &returned);
+        let service = call(at, "GET", "/nacos/v1/ns/service", key, &[]);
+        assert_eq!(service.json()["metadata"], returned);
+    }
+}
+
+#[test]
+fn any_metadata_key_round_trips_between_nodes() {
+    let cluster = Cluster::new();
+    let nodes = cluster.start_all_with_nacos();
+    // An address has one home node, so the other two forward its requests.
+    for (node, api) in nodes.iter().zip(APIS) {
+        let (sent, returned) = nested(KEYS[0]);
+        let path = format!("{api}/instance");
+
+        succeeds(&call(
+            node.nacos(),
+            "POST",
+            &path,
+            api,
+            &[("metadata", &sent.to_string())],
+        ));
+
+        for node in &nodes {
+            assert_served(node.nacos(), api, &returned);
+        }
+    }
+}
+
+#[test]
+fn a_value_that_looks_like_json_stays_text_over_plain_http_and_dns() {
+    let dns = free_port(Ipv4Addr::LOCALHOST);
+    let node = Rollcall::with(Options::cores(1).with_nacos().set("dns.listen", dns));
+    let at = node.nacos();
+    let value = json!({KEYS[0]: "x"}).to_string();
+
+    succeeds(&http::request(
+        at,
+        "PUT",
+        "/v1/services/shop/one?ttl=3600",
+        Some(&value),
+    ));
+
+    eventually("the value is listed", || {
+        http::get(at, "/v1/services/shop").json()["providers"][0]["value"] == *value
+    });
+    let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
+    socket.set_read_timeout(Some(PATIENCE)).expect("a timeout");
+    let txt_query = b"\0\x07\x01\0\0\x01\0\0\0\0\0\0\x04shop\x08rollcall\0\0\x10\0\x01";
+    socket.send_to(txt_query, dns).expect("a datagram");
+    let mut answer = [0; 512];
+    let length = socket.recv(&mut answer).expect("an answer");
+    assert!(answer[..length].ends_with(value.as_bytes()), "{answer:?}");
+}
+
+#[test]
+fn updates_cannot_grow_an_instance_beyond_a_journal_record() {
+    let node = start();
+    let (at, path) = (node.nacos(), "/nacos/v1/ns/instance");
+    let day = [("metadata", "preserved.ip.delete.timeout=86400000")];
+    succeeds(&call(at, "POST", path, "shop", &day));
+    // Each `=` takes three bytes in the published text.
+    let value = "=".repeat(limits::HTTP_BODY_BYTES_MAX - 100);
+    let update = |number: usize| {
+        let path = format!("{path}?serviceName=shop&ip={HOST}&port=80");
+        http::request(
+            at,
+            "PUT",
+            &path,
+            Some(&format!("metadata=key{number}={value}")),
+        )
+    };
+
+    let mut replies = (0..=limits::JOURNAL_RECORD_BYTES_MAX / (3 * value.len())).map(update);
+    let refused = replies.find(|reply| reply.status != 200);
+
+    let refused = refused.expect("a refusal");
+    assert_eq!(refused.status, 400, "{refused:?}");
+    assert!(refused.body.contains("reduce its metadata"), "{refused:?}");
+    let beat = call(at, "PUT", &format!("{path}/beat"), "shop", &[]);
+    assert_eq!(beat.json()["code"], 10_200, "the instance stays registered");
+}
+
+#[test]
+fn a_huge_cluster_name_is_refused() {
+    let node = start();
+    let mut grpc = Grpc::connect(node.nacos());
+    let cluster = "%".repeat(limits::GRPC_MESSAGE_BYTES_MAX - 1_000);
+    let instance = json!({"ip": HOST, "port": 80, "clusterName": cluster});
+
+    for (kind, action) in [
+        ("InstanceRequest", "registerInstance"),
+        ("PersistentInstanceRequest", "deregisterInstance"),
+    ] {
+        let request = json!({"serviceName": "shop", "type": action, "instance": instance});
+        let response = grpc.call(kind, &request);
+
+        let message = response["message"].as_str().expect("a message");
+        assert!(message.contains("limit is"), "{response}");
+    }
+}
+
+#[test]
+fn extreme_numbers_are_clamped_or_refused() {
+    let node = start();
+    let (at, path) = (node.nacos(), "/nacos/v1/ns/instance");
+    let max = u64::MAX.to_string();
+    let timeouts = format!("preserved.ip.delete.timeout={max},preserved.heart.beat.timeout={max}");
+    for (weight, clamped) in [("inf", 10_000.0), ("1e999", 10_000.0), ("-inf", 0.0)] {
+        succeeds(&call(
+            at,
+            "POST",
+            path,
+            weight,
+            &[("weight", weight), ("metadata", &timeouts)],
+        ));
+        eventually("the weight is clamped", || {
+            let reply = call(at, "GET", path, weight, &[]);
+            reply.status == 200 && reply.json()["weight"] == clamped
+        });
+    }
+    assert_eq!(
+        call(at, "POST", path, "shop", &[("weight", "NaN")]).status,
+        400
+    );
+
+    let page = format!(
+        "/nacos/v1/ns/service/list?pageNo={0}&pageSize={0}",
+        i64::MAX
+    );
+    assert_eq!(http::get(at, &page).json(), json!({"count": 3, "doms": []}));
+    succeeds(&http::get(
+        at,
+        &format!("/v1/services/inf?after=0&wait={max}"),
+    ));
+    let lease = http::request(at, "PUT", &format!("/v1/services/shop/one?ttl={max}"), None);
+    assert_eq!(lease.status, 400, "{lease:?}");
+}
+
+#[test]
+fn the_nacos_port_redirects_to_the_console_whatever_the_host_header_holds() {
+    let node = start();
+    let at = node.nacos();
+    let location = |path: &str, host: &str| {
+        let request = format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
+        let reply = http::exchange(at, &request);
+        assert_eq!(reply.status, 303, "{reply:?}");
+        reply.header("location").expect("a location").to_owned()
+    };
+
+    let fallback = location("/", "not a h\u{f6}st");
+
+    let console = fallback
+        .strip_prefix("http://")
+        .and_then(|it| it.strip_suffix("/console"));
+    let console: SocketAddr = console.expect("a URL").parse().expect("an address");
+    assert_eq!(console.ip(), at.ip());
+    succeeds(&http::get(console, "/console"));
+    for (path, host) in [
+        ("/", "localhost"),
+        ("/nacos", "[::1]"),
+        ("/nacos/", "registry"),
+    ] {
+        let expected = format!("http://{host}:{}/console", console.port());
+        assert_eq!(location(path, &format!("{host}:8848")), expected);
+    }
+}
