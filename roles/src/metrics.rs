@@ -5,6 +5,8 @@
 
 mod cluster;
 mod links;
+#[cfg(test)]
+mod reference;
 
 use std::fmt::{Display, Write};
 
@@ -214,7 +216,7 @@ mod tests {
     use super::*;
     use crate::admin::{Role, Roles, Welcome};
 
-    fn facts() -> Facts {
+    pub(super) fn facts() -> Facts {
         Facts {
             cores: 2,
             phase: Phase::Serving,

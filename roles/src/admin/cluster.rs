@@ -1,5 +1,7 @@
 //! The cluster as this node knows it: for `rollcall status`, and for whoever wants it as JSON.
 
+use std::collections::BTreeMap;
+
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::meta::cluster::Node as Listed;
 use rollcall_core::meta::drained;
@@ -37,10 +39,13 @@ pub(super) async fn show(node: &dyn Node) -> Response {
         nodes.push(entry(listed, counts.await, &cluster));
     }
     let health = cluster.health.as_ref().map(|health| {
+        let addresses = health.voter_addresses.iter();
+        let addresses: BTreeMap<_, _> = addresses.map(|(id, address)| (hex(id.0), address)).collect();
         json!({
             "term": health.term, "written": health.written, "applied": health.applied,
             "silenceMs": health.silence.map(|silence| u64::try_from(silence.as_millis()).unwrap_or(u64::MAX)),
             "voters": health.voters.iter().map(|id| hex(id.0)).collect::<Vec<_>>(),
+            "addresses": addresses,
         })
     });
     reply::json(&json!({

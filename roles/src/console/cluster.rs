@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use rollcall_core::meta::cluster::Node as Listed;
+use rollcall_core::names::NodeId;
 use rollcall_core::query::Counts;
 
 use super::{Visit, figures, plot};
@@ -15,7 +16,8 @@ pub(super) type Counted<'a> = (&'a Listed, Option<Counts>);
 /// Asks all nodes at once what they serve.
 pub(super) async fn counted<'a>(node: &dyn Node, cluster: &'a ClusterFacts) -> Vec<Counted<'a>> {
     let asked = cluster.nodes.iter().map(|it| (it, node.counts_of(it.id)));
-    let asked: Vec<_> = asked.collect();
+    let mut asked: Vec<_> = asked.collect();
+    asked.sort_by(|(one, _), (other, _)| one.name.cmp(&other.name));
     let mut counted = Vec::with_capacity(asked.len());
     for (listed, counts) in asked {
         counted.push((listed, counts.await));
@@ -29,7 +31,8 @@ pub(super) fn faults(cluster: &ClusterFacts, nodes: &[Counted<'_>]) -> Vec<Strin
     let gone = voters.filter(|id| cluster.nodes.iter().all(|it| it.id != **id));
     let gone = gone.map(|id| {
         format!(
-            "meta node {:016x} is gone: start it, or take it out with `rollcall meta remove`",
+            "meta node {} is down: start it, or remove it with `rollcall meta remove {:016x}`",
+            name(cluster, *id),
             id.0
         )
     });
@@ -39,6 +42,14 @@ pub(super) fn faults(cluster: &ClusterFacts, nodes: &[Counted<'_>]) -> Vec<Strin
         .filter(|(_, counts)| counts.is_none() && cluster.health.is_some());
     let silent = silent.map(|(node, _)| format!("node {} is not responding", label(node)));
     gone.chain(silent).collect()
+}
+
+/// A node's name. A meta node that is down has left the node list, and only Raft knows its address.
+fn name(cluster: &ClusterFacts, id: NodeId) -> String {
+    let listed = cluster.nodes.iter().find(|it| it.id == id);
+    let address = || cluster.health.as_ref()?.voter_addresses.get(&id).cloned();
+    let name = listed.map(|it| it.name.to_string()).or_else(address);
+    name.unwrap_or_else(|| format!("{:016x}", id.0))
 }
 
 pub(super) fn show(visit: &Visit<'_>, cluster: &ClusterFacts, nodes: &[Counted<'_>]) -> Markup {
@@ -111,10 +122,7 @@ fn show_slots(visit: &Visit<'_>, slots: &SlotFacts) -> Markup {
 }
 
 fn meta(cluster: &ClusterFacts) -> Markup {
-    let name = |id| {
-        let listed = cluster.nodes.iter().find(|it| it.id == id);
-        listed.map_or("?", |it| &*it.name)
-    };
+    let name = |id| name(cluster, id);
     let average = |total: Duration, count| {
         let count = u32::try_from(count).ok().filter(|count| *count > 0)?;
         u64::try_from((total / count).as_nanos()).ok()
@@ -125,7 +133,7 @@ fn meta(cluster: &ClusterFacts) -> Markup {
     html! {
         h2 { "Meta nodes (Raft)" }
         dl.pairs {
-            div { dt { "Leader" } dd { (cluster.leader.map_or("none", name)) } }
+            div { dt { "Leader" } dd { (cluster.leader.map_or_else(|| "none".to_owned(), name)) } }
             @if let Some(health) = health {
                 div { dt { "Voters" } dd { (health.voters.iter().map(|id| name(*id)).collect::<Vec<_>>().join(", ")) } }
                 div { dt { "Term" } dd { (figures::count(health.term)) } }

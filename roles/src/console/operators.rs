@@ -26,7 +26,7 @@ pub(super) fn page(visit: &Visit<'_>) -> Markup {
         (keys(&operators))
         (centers(visit, &operators))
         (provided(&operators))
-        (pane("Recent changes on this node", None, &changes(visit)))
+        (pane("Recent changes", None, &changes(visit)))
     }
 }
 
@@ -44,7 +44,7 @@ fn switches(visit: &Visit<'_>, operators: &MetaState) -> Markup {
     let pushing = turn(pushes, [Deed::StopPushing, Deed::PushAgain]);
     let moving = turn(moves, [Deed::PauseMoves, Deed::ResumeMoves]);
     let renews = "Check session nodes against data nodes and repair differences";
-    let expires = "Remove the publishers of a failed session node";
+    let expires = "Expire publishers whose client or session node is gone";
     let rows = [
         ("Push changes to subscribers", pushes, pushing),
         ("Rebalance slots between nodes", moves, moving),
@@ -173,7 +173,7 @@ fn provided(operators: &MetaState) -> Markup {
 
 fn changes(visit: &Visit<'_>) -> Markup {
     let changes = &visit.chronicle.borrow().changes;
-    html! { @if changes.is_empty() { p.none { "None since this node started. Each node logs the changes made through it." } } @else {
+    html! { @if changes.is_empty() { p.none { "None since this node started. Each node lists and logs the changes made through it." } } @else {
         ol.events { @for change in changes.iter().rev() { li {
             span.when { (figures::ago(visit.now_ms, change.at_ms)) }
             span {

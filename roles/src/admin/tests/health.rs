@@ -1,6 +1,9 @@
 //! Health and readiness by role and phase.
 
+use rollcall_core::names::NodeId;
+
 use super::*;
+use crate::meta::Health;
 
 #[test]
 fn a_node_at_work_answers_as_the_original() {
@@ -90,4 +93,42 @@ fn the_root_path_redirects_to_the_console_on_every_port_even_while_starting() {
             assert_eq!(seen.headers["location"], "/console");
         }
     }
+}
+
+#[test]
+fn a_cluster_member_reports_its_runtime_and_names_failed_nodes_by_address() {
+    let node = golden();
+    node.facts.borrow_mut().warnings = ["links are not encrypted".to_owned()].into();
+    let health = Health {
+        voters: [1, 2, 3].map(NodeId).to_vec(),
+        voter_addresses: [(NodeId(3), "10.0.0.3:9610".to_owned())].into(),
+        ..Health::default()
+    };
+    node.cluster.replace(Some(ClusterFacts {
+        health: Some(health),
+        ..fake::two_nodes()
+    }));
+    let port = Port::of(&node, META);
+
+    let cluster = port.get("/api/cluster").json();
+    assert_eq!(cluster["runtime"], "io_uring");
+    assert_eq!(cluster["warnings"], json!(["links are not encrypted"]));
+    assert_eq!(
+        cluster["raft"]["addresses"],
+        json!({ "0000000000000003": "10.0.0.3:9610" })
+    );
+    let page = port.get("/console").body;
+    for text in [
+        "meta node 10.0.0.3:9610 is down",
+        "node n2 (10.0.0.2:9610) is not responding",
+        "n1, n2, 10.0.0.3:9610",
+    ] {
+        assert!(page.contains(text), "{text}: {page}");
+    }
+    let unknown = port.post("/api/cluster/drain?node=n4", "");
+    assert_eq!(unknown.status, StatusCode::BAD_REQUEST);
+    assert_eq!(
+        unknown.json()["message"],
+        "unknown node \"n4\"; see `rollcall status`"
+    );
 }

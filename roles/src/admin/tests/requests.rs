@@ -5,7 +5,7 @@ use super::*;
 #[test]
 fn an_unknown_path_is_404_and_says_so() {
     for role in [SESSION, META, DATA] {
-        for path in ["/", "/no/such/path", "/health", "/manage/noPeer"] {
+        for path in ["/no/such/path", "/health", "/manage/noPeer"] {
             let seen = Port::of(&golden(), role).get(path);
             assert_eq!(seen.status, StatusCode::NOT_FOUND);
             let message = format!("no such path on this port: {path}");
