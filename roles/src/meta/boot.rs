@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use openraft::error::{InitializeError, RaftError};
 use openraft::{AsyncRuntime, BasicNode};
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterId, Founding};
 use rollcall_core::meta::consensus::Leadership;
@@ -132,6 +133,10 @@ impl<P: RaftPeers> RaftNode<P> {
         match self.raft.initialize(members).await {
             Ok(()) => tracing::info!(nodes = ids.len(), "bootstrapping a new cluster"),
             // Somebody else's word was faster: this node is not empty any more.
+            Err(RaftError::APIError(InitializeError::NotAllowed(_))) => tracing::info!(
+                error = "the node already has a Raft log or vote",
+                "skipping cluster bootstrap on this node"
+            ),
             Err(error) => tracing::info!(%error, "skipping cluster bootstrap on this node"),
         }
     }

@@ -38,14 +38,7 @@ impl Nacos {
                 return Answer::from(misunderstood).message("");
             }
         };
-        if self.rules.traced.contains(&connection.peer.ip()) {
-            let client = &connection.name;
-            tracing::info!(
-                client,
-                asks = shortened(&asked.request),
-                "request from a traced Nacos client"
-            );
-        }
+        self.trace(connection, &asked.request);
         if let Err(denied) = self.allow_call(connection, &asked) {
             return denied.message(&asked.request_id);
         }
@@ -101,6 +94,18 @@ impl Nacos {
             message,
         };
         answer.unwrap_or_else(refused).message(&asked.request_id)
+    }
+
+    /// Logs a request if its client's address is traced.
+    fn trace(&self, connection: &Connection, request: &Call) {
+        if self.rules.traced.contains(&connection.peer.ip()) {
+            let client = &connection.name;
+            tracing::info!(
+                client,
+                asks = shortened(request),
+                "request from a traced Nacos client"
+            );
+        }
     }
 
     /// These are the connection's instances of the service from here on. New ones come before others go: nobody sees fewer than there are.
