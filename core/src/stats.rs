@@ -292,7 +292,7 @@ stats! {
             frames_bad_class = "class",
             frames_bad_body = "body",
         }
-        /// Stale or unknown completions, messages and responses that were dropped, by reason.
+        /// Stale, unknown or invalid completions, messages and responses that were dropped, by reason.
         Counter "dropped_total" by "reason" {
             dropped_stale_completion = "stale_completion",
             dropped_stale_message = "stale_message",

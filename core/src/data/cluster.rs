@@ -353,6 +353,7 @@ impl Data {
             return;
         };
         if !cluster.is_here(parcel.slot) || !parcel.is_consistent(cluster.table.count()) {
+            self.stats.dropped_stale_message += 1;
             return;
         }
         let fence = Fence {
