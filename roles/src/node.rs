@@ -106,16 +106,13 @@ pub fn run(config: Config) -> Result<(), StartError> {
     if !config.serves_clients() {
         ports.close_to_clients();
     }
-
     // After binding: a predecessor's rings hold its ports, so by now they have released their locked memory too.
     let runtime =
         host::select_runtime(&config.node, seats.len()).map_err(StartError::unavailable)?;
 
     let ringers: Vec<_> = seats.iter().map(|seat| seat.ringer.clone()).collect();
     let mut meshes = mesh::connect(&ringers, &control);
-    let control_mesh = meshes
-        .pop()
-        .expect("the last mesh is that of the control executor");
+    let control_mesh = meshes.pop().expect("the control executor has the last");
     let former = FormerLife {
         journals: journals(&config, &directory, seats.len())?,
         operators: Arc::clone(&set),
@@ -158,8 +155,12 @@ pub fn run(config: Config) -> Result<(), StartError> {
         serve(served, bell)
     })
     .map_err(StartError::unavailable)?;
-    // Whoever could not serve has told no core to stop: they end with the process.
+    // After an error no core was asked to stop, so they end with the process.
     cores.extend(served?);
+    join_all(cores)
+}
+
+fn join_all(cores: Vec<RunningCore>) -> Result<(), StartError> {
     for core in cores {
         let ended = core.join();
         ended.map_err(|_| StartError::Internal("a core panicked".to_owned()))?;
