@@ -151,11 +151,25 @@ impl<P: RaftPeers> RaftNode<P> {
         Runtime::spawn(async move {
             let drawn = ClusterCommand::Founded {
                 cluster: ClusterId(host::random()),
-                slots: SlotCount::DEFAULT,
+                slots: slots_of_new_cluster(),
             };
             // Not taken, it is drawn again by whoever leads then.
             let _ = node.place(drawn).await;
             node.is_drawing.set(false);
         });
     }
+}
+
+/// The slot count of a cluster that this node creates. Tests choose a small one with `ROLLCALL_TEST_SLOTS`, because an unoptimized build takes
+/// a minute to balance the default. Only debug builds read the variable, and it suits only nodes with one core: a slot also selects the core.
+fn slots_of_new_cluster() -> SlotCount {
+    if !cfg!(debug_assertions) {
+        return SlotCount::DEFAULT;
+    }
+    let count = std::env::var("ROLLCALL_TEST_SLOTS").ok();
+    count
+        .and_then(|count| count.parse::<u16>().ok())
+        .filter(|count| *count <= SlotCount::DEFAULT.get())
+        .and_then(|count| SlotCount::try_from(count).ok())
+        .unwrap_or_default()
 }
