@@ -340,8 +340,11 @@ fn every_source_file_that_a_page_or_a_comment_names_exists() {
             }
             let words = line.split(|c| !is_of_path(c));
             let named = words.map(|word| word.trim_end_matches('.')).filter(is_ours);
-            let missing = named.filter(|path| !root().join(path).exists());
             let place = &source.path;
+            let missing = named.filter(|path| match path.starts_with("../") {
+                true => !root().join(place).with_file_name(path).exists(),
+                false => !root().join(path).exists(),
+            });
             faults.extend(missing.map(|path| format!("{place}:{number}: {path} does not exist")));
         }
     }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use rollcall_tests::{RawClient, Registration, Rollcall, Text, cpu};
+use rollcall_tests::{RawClient, Registration, Rollcall, Text};
 
 const FULL: Range<usize> = 21 * MIB..22 * MIB;
 const MIB: usize = 1 << 20;
@@ -32,7 +32,6 @@ fn hears<const N: usize>(client: &mut RawClient, ranges: [Range<usize>; N]) -> [
 on_one_and_two_cores! {
     /// Three publishers of 7 MiB, one reader that takes 3 MiB/s, and a change of the list and of another service on its way.
     fn a_list_of_21_mib_reaches_a_slow_reader_and_cuts_nobody(cores: usize) {
-        cpu::claim();
         let node = Rollcall::start(cores);
         let mut publishers: Vec<_> = (0..3).map(|_| node.client()).collect();
         for (number, publisher) in publishers.iter_mut().enumerate() {

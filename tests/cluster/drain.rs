@@ -12,7 +12,6 @@ const PAIRS: usize = 100;
 
 on_one_and_two_cores! {
     fn a_drain_pushes_nothing_and_ends_with_exit_code_0(cores: usize) {
-        cpu::claim();
         let mut node = Rollcall::with(Options::cores(cores).set("session.drain_ms", 2_000));
         let mut publishers: Vec<_> = (0..PAIRS).map(|_| node.client()).collect();
         let mut subscribers: Vec<_> = (0..PAIRS).map(|_| node.client()).collect();
@@ -67,6 +66,7 @@ on_one_and_two_cores! {
         clients.iter_mut().for_each(|client| drop(client.heartbeat()));
 
         node.terminate();
+        cpu::release();
 
         lists_itself_no_more(&node);
         eventually("a draining node takes no connection", || TcpStream::connect(node.addresses.bolt).is_err());

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
 use rollcall_tests::http::{self, get, post};
-use rollcall_tests::{Registration, Rollcall, cpu, eventually};
+use rollcall_tests::{Registration, Rollcall, eventually};
 
 fn bolt_of(node: &Rollcall) -> String {
     node.addresses.bolt.to_string()
@@ -134,7 +134,7 @@ on_one_and_two_cores! {
 
         let refused = [
             (404, get(session, "/no/such/page")),
-            (404, get(meta, "/")),
+            (404, get(meta, "/no/such/page")),
             (405, http::request(meta, "PUT", put, Some("{}"))),
             (405, http::request(session, "DELETE", "/api/servers/query", None)),
             (400, post(meta, put, "no json")),
@@ -146,6 +146,15 @@ on_one_and_two_cores! {
         for (status, reply) in refused {
             assert_eq!(reply.status, status, "{reply:?}");
             assert!(!reply.body.is_empty() && !reply.body.contains("<html"), "it says why: {reply:?}");
+        }
+    }
+
+    fn the_root_of_every_http_port_leads_to_the_console(cores: usize) {
+        let node = Rollcall::start(cores);
+
+        for server in [node.addresses.session, node.addresses.meta, node.addresses.data] {
+            let reply = get(server, "/");
+            assert_eq!((reply.status / 100, reply.header("location")), (3, Some("/console")), "{reply:?}");
         }
     }
 
@@ -166,7 +175,6 @@ on_one_and_two_cores! {
     }
 
     fn whoever_lists_everything_gets_all_of_it_while_others_are_pushed_to(cores: usize) {
-        cpu::claim();
         const SERVICES: usize = 150;
         const PUBLISHERS: usize = 600;
         let node = Rollcall::start(cores);

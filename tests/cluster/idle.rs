@@ -1,7 +1,7 @@
 //! Silence: who may be silent for how long, and who is gone.
 
 use rollcall_tests::heartbeats::Heartbeats;
-use rollcall_tests::{HANG, Options, Registration, Rollcall};
+use rollcall_tests::{HANG, Options, Registration, Rollcall, cpu};
 
 on_one_and_two_cores! {
     fn a_silent_connection_is_closed_and_what_it_owned_goes(cores: usize) {
@@ -14,6 +14,7 @@ on_one_and_two_cores! {
         lively.list_of(&["value"]);
 
         let heartbeats = Heartbeats::of(&lively);
+        cpu::release();
         silent.until_closed(HANG);
 
         assert!(lively.list().zones.is_empty());

@@ -169,7 +169,6 @@ on_one_and_two_cores! {
     }
 
     fn damage_and_a_torn_tail_cost_their_block_and_are_told(cores: usize) {
-        cpu::claim();
         let mut node = Rollcall::start(cores);
         let services = services(4_000);
         let value = "x".repeat(300);
@@ -239,6 +238,7 @@ on_one_and_two_cores! {
         observer.lists_until(&services, &["a"]);
         node.kill();
         drop(publisher);
+        cpu::release();
 
         for round in 0..3 {
             // The last may not be begun: once all is whole again, a snapshot is on its way.
@@ -272,6 +272,7 @@ on_one_and_two_cores! {
         observer.lists_until(&services, &["b"]);
         node.kill();
         drop(publisher);
+        cpu::release();
         let shard = node.data_dir().join("journal/0/0");
         fs::write(shard.join("manifest"), b"").expect("a folder of ours");
         fs::remove_file(node.data_dir().join("operators.redb")).expect("it was there");
@@ -316,7 +317,6 @@ on_one_and_two_cores! {
     }
 
     fn a_crash_while_the_log_is_replaced_by_a_snapshot_costs_nobody(cores: usize) {
-        cpu::claim();
         let seed = Random::seed();
         println!("ROLLCALL_CRASH_SEED={seed}");
         let mut random = Random::new(seed);

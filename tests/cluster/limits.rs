@@ -6,9 +6,7 @@ use std::time::{Duration, Instant};
 use rollcall_tests::frame::Frame;
 use rollcall_tests::hessian::Value;
 use rollcall_tests::messages::Registered;
-use rollcall_tests::{
-    HANG, Options, RawClient, Registration, Rollcall, Text, cpu, eventually, timing,
-};
+use rollcall_tests::{HANG, Options, RawClient, Registration, Rollcall, Text, eventually, timing};
 
 const CONNECTIONS: usize = 64;
 const BURST: usize = 1_000;
@@ -42,7 +40,6 @@ fn burst(mut client: RawClient, place: usize) -> Duration {
 
 on_one_and_two_cores! {
     fn a_burst_of_registrations_is_answered_within_a_second_and_none_is_refused(cores: usize) {
-        cpu::claim();
         let node = Rollcall::start(cores);
         let clients: Vec<_> = (0..CONNECTIONS).map(|_| node.client()).collect();
 

@@ -168,7 +168,7 @@ fn a_killed_leader_is_followed_by_another_and_commands_go_on() {
 
 #[test]
 fn who_waits_for_a_restarted_node_goes_on_when_that_has_all_its_slots_again() {
-    let cluster = Cluster::new();
+    let cluster = Cluster::new().full_size();
     let mut nodes = start(&cluster);
     nodes[2].kill();
     let impatient = status(&nodes[0], &["--wait", "1"]);

@@ -7,7 +7,7 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-use rollcall_tests::{Cluster, Options, PATIENCE, Rollcall, eventually, http};
+use rollcall_tests::{Cluster, Options, PATIENCE, Rollcall, cpu, eventually, http};
 use serde_json::json;
 
 /// How a beat is answered.
@@ -40,6 +40,7 @@ on_one_and_two_cores! {
         assert_eq!(ask("POST", &format!("?{timeouts}&")).body, "ok");
 
         assert_eq!((healthy("true"), healthy("false")), (1, 1));
+        cpu::release();
         eventually("it is unhealthy", || healthy("true") == 0);
         assert_eq!(healthy("false"), 1);
         assert_eq!(beat(), HEARD);
@@ -110,6 +111,7 @@ on_one_and_two_cores! {
         let back = host(&node);
         assert_eq!((&back["ephemeral"], &back["healthy"], &back["weight"]), (&json!(false), &json!(true), &json!(2.0)));
         drop(provider);
+        cpu::release();
         eventually("nobody answers", || host(&node)["healthy"] == false);
         assert_eq!(ask(&node, "DELETE", "?").body, "ok");
         eventually("it is gone", || host(&node).is_null());

@@ -25,6 +25,7 @@ fn is_sent_again(cores: usize, refusal: Acknowledge) {
     assert!(subscriber.list().zones.is_empty());
 
     subscriber.acknowledge = refusal;
+    cpu::release();
     publish(&mut publisher, &service, &["first"]);
     let declined = subscriber.list_of(&["first"]);
     publish(&mut publisher, &service.clone().version(2), &["second"]);
@@ -321,7 +322,6 @@ on_one_and_two_cores! {
     }
 
     fn a_client_that_never_reads_costs_the_others_nothing(cores: usize) {
-        cpu::claim();
         let node = Rollcall::start(cores);
         let mut publisher = node.client();
         let mut reader = node.client();

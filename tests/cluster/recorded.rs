@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use rollcall_tests::{Options, Rollcall, http};
+use rollcall_tests::{Options, Rollcall, cpu, http};
 use serde_json::{Value as Json, json};
 
 /// By service: its version and its strings.
@@ -77,6 +77,7 @@ on_one_and_two_cores! {
         let recorded = recorded("killed");
 
         let node = Rollcall::on(Options::cores(cores), folder.path());
+        cpu::release();
 
         // On any machine but that of the recording they are held for a while, and then shown under versions of their own.
         let shown = shown(&node, recorded.keys().cloned().collect());

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rollcall_client::{Change, Client, Error, Event, Scope, Settings, Tls, tokio};
 use rollcall_tests::messages::Registration;
-use rollcall_tests::{Certificates, Cluster, Options, PATIENCE, Rollcall, cpu, eventually, http};
+use rollcall_tests::{Certificates, Cluster, Options, PATIENCE, Rollcall, eventually, http};
 
 use rollcall_tests::access::key;
 use rollcall_tests::truth::settled;
@@ -183,7 +183,6 @@ on_one_and_two_cores! {
     }
 
     fn a_restart_shows_no_shorter_list_and_all_is_registered_again(cores: usize) {
-        cpu::claim();
         let mut node = Rollcall::start(cores);
         let (settings, events) = heard(at(&node));
         for client in Rust::both(&settings) {

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use rollcall_tests::program::{freeze, signal};
-use rollcall_tests::{Options, RawClient, Registration, Rollcall, Text, eventually};
+use rollcall_tests::{Options, RawClient, Registration, Rollcall, Text, cpu, eventually};
 
 use rollcall_tests::heartbeats::Heartbeats;
 
@@ -43,6 +43,7 @@ on_one_and_two_cores! {
         let mut dead = node.client();
         publishes(&mut dead, 12);
         observer.list_until(|list| list.strings().len() == 13);
+        cpu::release();
 
         pause(&node, || {
             drop(dead);

@@ -16,7 +16,7 @@ use rollcall_core::link::{
 use rollcall_core::names::NodeId;
 use rollcall_tests::frame::Frame;
 use rollcall_tests::program::{free_port, signal};
-use rollcall_tests::{Certificates, Options, Rollcall, cpu};
+use rollcall_tests::{Certificates, Options, Rollcall};
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -236,7 +236,6 @@ fn strangers(certificates: &Certificates, authority: &str) -> Vec<Face> {
 
 #[test]
 fn nobody_is_heard_without_a_certificate_that_counts() {
-    cpu::claim();
     let certificates = Certificates::new();
     let links = free_port(Ipv4Addr::new(127, 0, 0, 2));
     let options = Options::cores(1).with_nacos();

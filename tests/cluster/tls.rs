@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use rollcall_tests::program::signal;
-use rollcall_tests::{Certificates, Options, Rollcall, eventually};
+use rollcall_tests::{Certificates, Options, Rollcall, cpu, eventually};
 
 #[test]
 fn operators_are_known_by_their_certificates_until_those_are_revoked() {
@@ -38,6 +38,7 @@ fn operators_are_known_by_their_certificates_until_those_are_revoked() {
         status("another")
     );
     assert!(status("operator").0);
+    cpu::release();
 
     // Without a signal: a file that was replaced is seen to be.
     certificates.order(

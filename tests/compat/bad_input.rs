@@ -2,13 +2,14 @@
 
 use rollcall_tests::frame::Frame;
 use rollcall_tests::neighbour::Neighbour;
-use rollcall_tests::{HANG, Rollcall};
+use rollcall_tests::{HANG, Rollcall, cpu};
 
 on_one_and_two_cores! {
     fn half_a_frame_for_ever_is_closed(cores: usize) {
         let frame = Frame::request(1, "a.Class", vec![b'N'; 40]).encode();
         let node = Rollcall::start(cores);
         let mut neighbour = Neighbour::of(&node);
+        cpu::release();
         // A part of the header, the whole header, and a part of the content.
         let mut clients: Vec<_> = [1, 10, 22, frame.len() - 1].into_iter().map(|length| {
             let mut client = node.client();

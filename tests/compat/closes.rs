@@ -1,7 +1,7 @@
 //! Closed connections, with third-party clients and the write timeout in real time.
 
 use rollcall_tests::{
-    Client, Options, Published, RawClient, Registration, Relay, Rollcall, Text, eventually,
+    Client, Options, Published, RawClient, Registration, Relay, Rollcall, Text, cpu, eventually,
 };
 
 fn publish(client: &mut RawClient, registration: &Registration, strings: &[&str]) {
@@ -73,6 +73,7 @@ on_one_and_two_cores! {
             publish(&mut publisher, &Registration::new(&format!("loud {round}"), "p"), &[&large]);
             slow.send(&Registration::new(&format!("loud {round}"), &format!("slow {round}")).subscribe("zone"));
         }
+        cpu::release();
         eventually("a reader without progress is cut", || node.addresses.core_of(address).is_none());
 
         let mut back = node.client();

@@ -48,7 +48,6 @@ fn an_idle_publisher_stays() {
 
 on_one_and_two_cores! {
     fn a_frozen_publisher_leaves_with_the_idle_close(cores: usize) {
-        cpu::claim();
         let node = Rollcall::with(Options::cores(cores).set("session.idle_close_ms", 3_000));
         let mut observer = node.client();
         observer.register_well(&Registration::new("frozen", "s").subscribe("zone"));

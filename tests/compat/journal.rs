@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use rollcall_tests::journal::{by_clock, write_journal};
-use rollcall_tests::{Options, Rollcall, timing};
+use rollcall_tests::{Options, Rollcall, cpu, timing};
 
 on_one_and_two_cores! {
     fn a_list_is_held_for_ten_seconds_at_most(cores: usize) {
@@ -13,6 +13,7 @@ on_one_and_two_cores! {
         let began = Instant::now();
         let node = Rollcall::on(Options::cores(cores), folder.path());
         let mut observer = node.client();
+        cpu::release();
         observer.subscribe_all(&["old".to_owned()]);
 
         let list = observer.list();

@@ -11,6 +11,8 @@ use crate::program::{Options, Rollcall, free_port};
 
 /// The port for links of a node that has a host of its own.
 const LINKS: u16 = 9614;
+/// Few slots settle in seconds, also in an unoptimized build.
+const FEW_SLOTS: u16 = 64;
 const SECRET: &str = "correct-horse-battery-staple";
 
 /// Where three nodes speak to each other, and the secret that they share.
@@ -21,6 +23,7 @@ pub struct Cluster {
     /// Where those run, if not all on this host.
     hosts: Vec<Host>,
     settings: Vec<(&'static str, String)>,
+    slots: u16,
     folder: TempDir,
 }
 
@@ -50,6 +53,7 @@ impl Cluster {
             links,
             hosts,
             settings: Vec::new(),
+            slots: FEW_SLOTS,
             folder: tempfile::tempdir().expect("a temporary folder"),
         };
         cluster.secret(SECRET);
@@ -72,6 +76,13 @@ impl Cluster {
         self
     }
 
+    /// The same with as many slots as in production. A cluster whose nodes have several cores needs this.
+    #[must_use]
+    pub fn full_size(mut self) -> Self {
+        self.slots = rollcall_core::limits::SLOTS;
+        self
+    }
+
     /// Node `index` of the list.
     pub fn options(&self, index: usize) -> Options {
         let list: Vec<_> = self.links.iter().map(ToString::to_string).collect();
@@ -82,6 +93,7 @@ impl Cluster {
         let settings = self.settings.iter();
         settings
             .fold(options, |options, (key, value)| options.set(key, value))
+            .variable("ROLLCALL_TEST_SLOTS", self.slots)
             .set("cluster.name", "prod")
             .set("cluster.meta", list.join(","))
             .set("cluster.listen", self.links[index])

@@ -1,7 +1,7 @@
-//! Limits the tests that keep a CPU busy to one per CPU.
+//! Limits the active tests to one per CPU.
 //!
-//! Most process tests only wait, so more tests run at once than there are CPUs (`.cargo/config.toml`). A cluster, a third-party client or a
-//! bulk transfer claims a CPU first, so that leases and heartbeats do not expire because the host is overloaded.
+//! More tests run at once than there are CPUs (`.cargo/config.toml`), so that those that wait for a timer cost no time. A test claims a CPU when
+//! it starts its first node or client: on an overloaded host leases expire and journals fall behind. It releases the CPU before a long wait.
 
 use std::cell::RefCell;
 use std::num::NonZero;
@@ -35,9 +35,12 @@ impl Drop for Claim {
     }
 }
 
-/// Waits for a free CPU and keeps it until the test ends. Call it on the test's own thread, before anything that can time out has started.
-/// Further calls do nothing.
+/// Waits for a free CPU and keeps it until the test ends. Further calls do nothing.
 pub fn claim() {
+    // Only a test's own thread has a name. The threads that it spawns share its claim.
+    if thread::current().name().is_none() {
+        return;
+    }
     CLAIM.with_borrow_mut(|claim| {
         claim.get_or_insert_with(Claim::wait);
     });

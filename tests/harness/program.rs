@@ -17,7 +17,7 @@ use tempfile::TempDir;
 
 use crate::network::Host;
 use crate::raw::RawClient;
-use crate::{PATIENCE, epoll_tier, eventually, http};
+use crate::{PATIENCE, cpu, epoll_tier, eventually, http};
 
 /// Where a node listens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -244,6 +244,7 @@ impl Rollcall {
     }
 
     fn until(said: &'static str, options: Options, data_dir: &Path) -> Self {
+        cpu::claim();
         let host = options.host.as_ref();
         let addresses = host.map_or_else(Addresses::free, |host| Addresses::usual(host.ip));
         let log = Arc::default();

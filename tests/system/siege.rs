@@ -22,7 +22,7 @@ fn whatever_happens_to_a_node_no_list_is_shorter_or_older() {
     let seed = Random::seed();
     println!("ROLLCALL_CRASH_SEED={seed}");
     let mut random = Random::new(seed);
-    let cluster = Cluster::new();
+    let cluster = Cluster::new().full_size();
     let mut nodes = cluster.start_all();
     settled(&nodes);
     let crowd = Crowd {

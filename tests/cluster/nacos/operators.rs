@@ -5,25 +5,10 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use rollcall_tests::{Options, Registration, Rollcall, eventually, http};
+use rollcall_tests::{Options, Registration, Rollcall, cpu, eventually, http};
 use serde_json::{Value, json};
 
 use super::node;
-
-/// Asks where clients are served, and follows to where operators are answered.
-fn ask(node: &Rollcall, method: &str, path: &str) -> http::Reply {
-    let reply = http::request(node.nacos(), method, path, None);
-    if reply.status != 307 {
-        return reply;
-    }
-    let mut headers = reply.headers.iter();
-    let (_, to) = headers
-        .find(|(name, _)| name == "location")
-        .expect("it says where to ask");
-    let (at, _) = to["http://".len()..].split_once('/').expect("a path");
-    assert_eq!(at, node.addresses.session.to_string());
-    http::request(node.addresses.session, method, path, None)
-}
 
 fn of_service(node: &Rollcall, method: &str, what: &str) -> http::Reply {
     let path = format!("/nacos/v1/ns/{what}&serviceName=shop");
@@ -95,6 +80,7 @@ fn provider(is_ill: Arc<AtomicBool>) -> SocketAddr {
 #[test]
 fn a_persistent_instance_is_looked_at_by_the_path_that_is_set() {
     let node = node(1);
+    cpu::release();
     let is_ill = Arc::new(AtomicBool::new(false));
     let port = provider(Arc::clone(&is_ill)).port();
     let checker = "cluster?clusterName=DEFAULT&healthChecker=%7B%22type%22%3A%22HTTP%22%2C%22path%22%3A%22%2Fhealth%22%7D";
