@@ -38,6 +38,9 @@ pub(crate) enum Kind {
     /// The product without its journal: what the journal costs.
     #[value(name = "rollcall-unjournaled")]
     Unjournaled,
+    /// The product on its epoll fallback runtime.
+    #[value(name = "rollcall-epoll")]
+    Epoll,
     /// Another build of the product, `ROLLCALL_OTHER`: what a change of it did.
     Other,
     /// The product, spoken to with TLS.
@@ -81,6 +84,7 @@ impl Kind {
         match self {
             Self::Rollcall => "rollcall",
             Self::Unjournaled => "rollcall-unjournaled",
+            Self::Epoll => "rollcall-epoll",
             Self::Other => "other",
             Self::Sealed => "rollcall-tls",
             Self::ForNacos => "rollcall-nacos",
@@ -130,7 +134,12 @@ impl Kind {
     pub(crate) fn names_subscribers(self) -> bool {
         matches!(
             self,
-            Self::Rollcall | Self::Sealed | Self::Unjournaled | Self::Other | Self::Sofaregistry
+            Self::Rollcall
+                | Self::Epoll
+                | Self::Sealed
+                | Self::Unjournaled
+                | Self::Other
+                | Self::Sofaregistry
         )
     }
 
@@ -157,6 +166,7 @@ impl Kind {
     pub(crate) fn keeps(self) -> &'static str {
         match self {
             Self::Rollcall
+            | Self::Epoll
             | Self::Sealed
             | Self::Other
             | Self::ForNacos
@@ -476,6 +486,11 @@ fn start_ours(
         Kind::Unjournaled => {
             let mut command = without_nacos(rollcall(&binary()?, cores, data));
             command.env("ROLLCALL__DATA__JOURNAL", "off");
+            command
+        }
+        Kind::Epoll => {
+            let mut command = without_nacos(rollcall(&binary()?, cores, data));
+            command.env("ROLLCALL__NODE__RUNTIME", "epoll");
             command
         }
         Kind::Sealed => sealed(without_nacos(rollcall(&binary()?, cores, data)), data)?,

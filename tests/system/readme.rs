@@ -32,7 +32,10 @@ const LONG_RUNNING: [&str; 5] = [
 /// The expected output of commands for which the page shows none. Later steps check the effect of those that print nothing.
 const UNSHOWN_OUTPUT: [(&str, &str); 8] = [
     ("cargo run --release", "\"ready\""),
-    ("cargo run --profile quick -- demo", "subscribers receive + 127."),
+    (
+        "cargo run --profile quick -- demo",
+        "subscribers receive + 127.",
+    ),
     (
         "cargo run -p rollcall-client --example echo",
         "10.0.0.7:12200 ... DEFAULT_ZONE",
