@@ -105,11 +105,14 @@ pub(crate) fn fit(cores: usize) -> Result<Fit, Shortage> {
     }
     let name = format!("locked-memory/{}", sys::user_id());
     let _start_lock = take_host_lock(&name, START_LOCK_TIMEOUT).ok();
+    // Without the lock, another node is still starting and has yet to create some of its rings.
+    let margin = if _start_lock.is_some() { 1 } else { 2 };
     let started = Instant::now();
     let mut meter = None;
     loop {
         meter = meter.or_else(|| IoUring::new(1).ok());
-        let is_free = |bytes| {
+        let is_free = |bytes: u64| {
+            let bytes = margin * bytes;
             let can_lock = |ring| can_lock(ring, bytes).is_ok();
             bytes <= limit_bytes && meter.as_ref().is_some_and(can_lock)
         };

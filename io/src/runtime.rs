@@ -12,7 +12,6 @@ use std::cell::Cell;
 use std::future::Future;
 use std::io;
 use std::panic::resume_unwind;
-use std::time::Duration;
 
 use glommio::{LocalExecutorBuilder, Placement, PoolPlacement};
 
@@ -90,11 +89,13 @@ fn run_on_epoll<T: Future + 'static>(
         .enable_io()
         .enable_time()
         .max_blocking_threads(1)
-        .thread_keep_alive(Duration::from_secs(3600))
+        .thread_keep_alive(Timer::DURATION_MAX)
         .thread_name(format!("{name}-io"))
         // If this fails the thread shares the executor's CPU, which is only slower.
         .on_thread_start(move || drop(sys::set_allowed_cpus(&all_cpus)))
         .build()?;
+    // Starts the thread while the node starts. tokio panics if it cannot, which must not happen to a node that serves.
+    drop(runtime.spawn_blocking(|| ()));
     if let Some(cpu) = cpu {
         sys::set_allowed_cpus(&[cpu])?;
     }

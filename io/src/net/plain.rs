@@ -46,6 +46,8 @@ pub(crate) struct PlainSockets {
     ready_next: usize,
     /// The ready socket that is being read until it has no more or had its share.
     reading: Option<Key>,
+    /// The index of the ready listener, and how many more connections it may deliver in this turn.
+    accepting: Option<(usize, usize)>,
     to_send: Vec<Key>,
     events: VecDeque<Event>,
     scratch: Vec<u8>,
@@ -90,6 +92,7 @@ impl PlainSockets {
             ready_count: 0,
             ready_next: 0,
             reading: None,
+            accepting: None,
             to_send: Vec::new(),
             events: VecDeque::new(),
             scratch: vec![0; settings.receive_buffer_bytes as usize],
@@ -115,9 +118,8 @@ impl PlainSockets {
             return;
         }
         socket.watched = wanted;
-        epoll
-            .modify(socket.socket.as_fd(), wanted, mark(key))
-            .expect("an open socket of this queue can be modified");
+        // It fails only for a broken socket that is no longer watched, and a deadline closes that one.
+        let _ = epoll.modify(socket.socket.as_fd(), wanted, mark(key));
     }
 
     fn take_ready(&mut self) -> Option<Event> {
@@ -128,7 +130,11 @@ impl PlainSockets {
             if data == TIMER {
                 self.on_timer();
             } else if data & LISTENER != 0 {
-                self.accept_some(usize::try_from(data & !LISTENER).expect("an index of ours"));
+                let index = usize::try_from(data & !LISTENER).expect("an index of ours");
+                self.accepting = Some((index, ACCEPTS_PER_TURN_MAX));
+                if let Some(event) = self.accept_one() {
+                    return Some(event);
+                }
             } else if let Some(event) = self.on_ready(key_of(data), events) {
                 return Some(event);
             }
@@ -146,20 +152,23 @@ impl PlainSockets {
         let _ = self.timer.file().read(&mut count);
     }
 
-    fn accept_some(&mut self, index: usize) {
-        for _ in 0..ACCEPTS_PER_TURN_MAX {
-            let Some(listener) = self.listeners.get(index).filter(|_| self.accepts) else {
-                return;
-            };
-            match listener.accept() {
-                // Bounded by `ACCEPTS_PER_TURN_MAX`: all are taken up before the next are accepted.
-                Ok((stream, _)) => self
-                    .events
-                    .push_back(Event::Accepted(OwnedFd::from(stream))),
-                Err(error) if error.kind() == ErrorKind::WouldBlock => return,
+    /// Accepts one connection at a time, so that each is admitted or refused before the next takes a descriptor.
+    fn accept_one(&mut self) -> Option<Event> {
+        loop {
+            let (index, left) = self.accepting.take().filter(|_| self.accepts)?;
+            let accepted = self.listeners.get(index)?.accept();
+            if accepted
+                .as_ref()
+                .is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+            {
+                return None;
+            }
+            self.accepting = (left > 1).then(|| (index, left - 1));
+            match accepted {
+                Ok((stream, _)) => return Some(Event::Accepted(OwnedFd::from(stream))),
                 Err(error) if lacks_resource(&error) => {
                     self.accept(false);
-                    return self.events.push_back(Event::AcceptStopped(error));
+                    return Some(Event::AcceptStopped(error));
                 }
                 // That one connection was gone before we came to it.
                 Err(_) => {}
@@ -187,6 +196,10 @@ impl PlainSockets {
                 key,
                 Some(error.unwrap_or(ErrorKind::ConnectionReset.into())),
             ));
+        }
+        if events & BROKEN != 0 {
+            // Its end is reported already, but the release can be seconds away.
+            self.stop_watching(key);
         }
         None
     }
@@ -307,7 +320,7 @@ impl Transport for PlainSockets {
                 }
                 continue;
             }
-            return self.take_ready();
+            return self.accept_one().or_else(|| self.take_ready());
         }
     }
 
@@ -321,14 +334,19 @@ impl Transport for PlainSockets {
         if std::mem::replace(&mut self.accepts, on) == on {
             return;
         }
-        for (index, listener) in self.listeners.iter().enumerate() {
-            let changed = if on {
-                self.epoll
-                    .add(listener.as_fd(), READABLE, LISTENER | index as u64)
-            } else {
-                self.epoll.remove(listener.as_fd())
-            };
-            changed.expect("an open listener can be watched");
+        if !on {
+            for listener in &self.listeners {
+                // It fails only if adding it had failed.
+                let _ = self.epoll.remove(listener.as_fd());
+            }
+            return;
+        }
+        let mut listeners = self.listeners.iter().zip(LISTENER..);
+        let added = listeners.try_for_each(|(it, mark)| self.epoll.add(it.as_fd(), READABLE, mark));
+        if let Err(error) = added {
+            self.accept(false);
+            // Bounded by the retries: the next one comes after this event.
+            self.events.push_back(Event::AcceptStopped(error));
         }
     }
 

@@ -85,7 +85,7 @@ pub(crate) enum Timer {
 
 impl Timer {
     /// Longer durations are cut to this one, because glommio panics when a deadline overflows.
-    const DURATION_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+    pub(super) const DURATION_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
     pub(crate) fn new(duration: Duration) -> Self {
         let duration = duration.min(Self::DURATION_MAX);

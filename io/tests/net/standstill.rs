@@ -13,6 +13,7 @@ use crate::server::{PATIENCE, Reply, Seen, Server, frame, receive};
 over_both_transports!(
     who_came_back_is_heard_before_the_end_of_the_former_connection,
     a_broken_connection_is_no_end_by_the_peer,
+    a_reset_connection_costs_no_turns_while_its_end_is_deferred,
     ends_are_taken_at_once_where_their_places_are_needed,
     silence_counts_anew,
 );
@@ -79,6 +80,23 @@ fn a_broken_connection_is_no_end_by_the_peer(kind: TransportKind) {
     standstill.end();
 
     assert_eq!(server.closed().1, EndedBy::PeerUnheard);
+}
+
+fn a_reset_connection_costs_no_turns_while_its_end_is_deferred(kind: TransportKind) {
+    let server = Server::start(kind, 1, &Reply::Echo, &Settings::default());
+    let client = server.connect();
+    server.opened();
+    let before = server.turns();
+
+    let standstill = Standstill::of(&server);
+    let reset = socket2::SockRef::from(&client).set_linger(Some(Duration::ZERO));
+    reset.expect("a TCP socket");
+    drop(client);
+    standstill.end();
+
+    server.closed();
+    let turns = server.turns() - before;
+    assert!(turns < 200, "{turns} turns for nothing");
 }
 
 fn ends_are_taken_at_once_where_their_places_are_needed(kind: TransportKind) {
