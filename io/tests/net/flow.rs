@@ -5,6 +5,7 @@ use std::net::Shutdown;
 use std::time::Duration;
 
 use rollcall_io::net::{EndedBy, Settings, TransportKind};
+use rustix::process::{Resource, getrlimit, setrlimit};
 
 use crate::over_both_transports;
 use crate::server::{Reply, Seen, Server, frame, receive};
@@ -150,6 +151,10 @@ fn a_send_that_stops_midway_goes_on_through_shared_parts(kind: TransportKind) {
 }
 
 fn the_kernel_spreads_connections_over_the_cores(kind: TransportKind) {
+    // Both ends of every connection are in this process, and the usual soft limit is 1,024.
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    setrlimit(Resource::Nofile, limit).expect("a process may raise its soft limit");
     let server = Server::start(kind, 2, &Reply::Echo, &Settings::default());
     let hello = frame(b"hello");
 
