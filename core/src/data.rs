@@ -126,10 +126,6 @@ pub enum Effect {
     },
     /// Tell meta how far an ownership is.
     ToMeta(OwnerReport),
-    /// This node acts on an older table: it needs the present one.
-    TellTable(NodeId),
-    /// This node knows a newer table.
-    FetchTable(NodeId),
     /// Have the disk do something; its end is an event.
     Disk {
         /// In which lane; the last operation there has ended.

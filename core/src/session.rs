@@ -234,10 +234,6 @@ pub enum Effect {
         /// What.
         parcel: Box<Parcel>,
     },
-    /// This node acts on an older table: it needs the present one.
-    TellTable(NodeId),
-    /// This node knows a newer table.
-    FetchTable(NodeId),
 }
 
 impl Effect {

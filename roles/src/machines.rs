@@ -195,8 +195,6 @@ impl Machines {
                 data::Effect::Report(report) => self.reports.push(report),
                 data::Effect::ToNode { node, parcel } => self.parcels.push((node, parcel)),
                 data::Effect::ToMeta(report) => self.owner_reports.push(report),
-                // Meta tells every node of every table: whoever is behind hears of it soon.
-                data::Effect::TellTable(_) | data::Effect::FetchTable(_) => {}
             }
         }
     }
@@ -223,7 +221,6 @@ impl Machines {
                         self.parcels.push((node, parcel));
                         continue;
                     }
-                    session::Effect::TellTable(_) | session::Effect::FetchTable(_) => continue,
                     other => {
                         self.outward.push(other);
                         continue;

@@ -336,11 +336,7 @@ impl Roles {
             Effect::Expel(_) | Effect::HoldGraces(_) => {
                 unreachable!("the shard of this core has heard it")
             }
-            effect @ (Effect::ToData { .. }
-            | Effect::Declare { .. }
-            | Effect::ToNode { .. }
-            | Effect::TellTable(_)
-            | Effect::FetchTable(_)) => {
+            effect @ (Effect::ToData { .. } | Effect::Declare { .. } | Effect::ToNode { .. }) => {
                 unreachable!("{effect:?} does not leave the machines of its core")
             }
         }

@@ -373,10 +373,9 @@ impl World {
                 | session::Effect::TakenOff(_) => {
                     unreachable!("there are no operators")
                 }
-                session::Effect::Declare { .. }
-                | session::Effect::ToNode { .. }
-                | session::Effect::TellTable(_)
-                | session::Effect::FetchTable(_) => unreachable!("there is no table"),
+                session::Effect::Declare { .. } | session::Effect::ToNode { .. } => {
+                    unreachable!("there is no table")
+                }
                 session::Effect::ToData { owner, message } => {
                     self.send_to_data(core, owner, message)
                 }
@@ -397,10 +396,9 @@ impl World {
                     continue;
                 }
                 data::Effect::Report(_) => continue,
-                data::Effect::ToNode { .. }
-                | data::Effect::ToMeta(_)
-                | data::Effect::TellTable(_)
-                | data::Effect::FetchTable(_) => unreachable!("there is no table"),
+                data::Effect::ToNode { .. } | data::Effect::ToMeta(_) => {
+                    unreachable!("there is no table")
+                }
             };
             self.note(format_args!("{owner:?} to {session:?} {message:?}"));
             let Some(message) = self.tamper_with_answer(session, message) else {

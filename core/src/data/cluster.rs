@@ -363,13 +363,12 @@ impl Data {
         };
         match fence.judge(node, &parcel) {
             Verdict::Taken => self.on_taken(now, node, parcel, out),
-            Verdict::Dropped => {}
-            Verdict::Refused => out.push(Effect::TellTable(node)),
+            // Meta sends every table to every node, so whichever side is behind catches up without being asked.
+            Verdict::Dropped | Verdict::Refused => {}
             Verdict::Held => {
                 if cluster.held.len() < limits::HELD_PARCELS_MAX {
                     cluster.held.push_back((node, parcel));
                 }
-                out.push(Effect::FetchTable(node));
             }
         }
     }

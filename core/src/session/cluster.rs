@@ -120,13 +120,12 @@ impl Session {
                 Content::DeclareWanted => self.declare([parcel.slot], out),
                 _ => debug_assert!(false, "{node:?}: owners hear what is said to them"),
             },
-            Verdict::Dropped => {}
-            Verdict::Refused => out.push(Effect::TellTable(node)),
+            // Meta sends every table to every node, so whichever side is behind catches up without being asked.
+            Verdict::Dropped | Verdict::Refused => {}
             Verdict::Held => {
                 if cluster.held.len() < limits::HELD_PARCELS_MAX {
                     cluster.held.push_back((node, parcel));
                 }
-                out.push(Effect::FetchTable(node));
             }
         }
     }

@@ -323,8 +323,6 @@ impl World {
                     let process = self.processes[node].as_mut().expect("it speaks");
                     process.member.reports.add(report);
                 }
-                // Meta tells every node of every table.
-                data::Effect::TellTable(_) | data::Effect::FetchTable(_) => {}
                 data::Effect::Report(_) => {}
                 data::Effect::Disk { lane, operation } => {
                     let process = self.processes[node].as_mut().expect("it writes");
@@ -371,7 +369,6 @@ impl World {
                     heard.push_back((to, Heard::Session(event)));
                     continue;
                 }
-                session::Effect::TellTable(_) | session::Effect::FetchTable(_) => continue,
                 session::Effect::ToData { mut message, .. } => {
                     self.leave_out_of_word(&mut message);
                     data::Event::FromSession { session, message }

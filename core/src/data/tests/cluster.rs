@@ -42,7 +42,6 @@ struct Nodes {
     /// Owner, session, what.
     said: Vec<(NodeId, NodeId, ToSession)>,
     reports: Vec<OwnerReport>,
-    refused: usize,
     /// Sessions that were asked for their word.
     asked: Vec<NodeId>,
 }
@@ -65,7 +64,6 @@ impl Nodes {
             net: VecDeque::new(),
             said: Vec::new(),
             reports: Vec::new(),
-            refused: 0,
             asked: Vec::new(),
         };
         for node in ALL {
@@ -154,8 +152,6 @@ impl Nodes {
                     _ => self.net.push_back((node, to, parcel)),
                 },
                 Effect::ToMeta(report) => self.reports.push(report),
-                Effect::TellTable(_) => self.refused += 1,
-                Effect::FetchTable(_) => {}
                 effect => panic!("there is no disk: {effect:?}"),
             }
         }

@@ -490,10 +490,9 @@ impl Node {
                 } => {
                     self.followed.remove(&(center, data_info_id));
                 }
-                Effect::Declare { .. }
-                | Effect::ToNode { .. }
-                | Effect::TellTable(_)
-                | Effect::FetchTable(_) => unreachable!("this node is alone"),
+                Effect::Declare { .. } | Effect::ToNode { .. } => {
+                    unreachable!("this node is alone")
+                }
             }
         }
     }
