@@ -333,7 +333,7 @@ impl<S: Service> net::Service<Frames> for Clients<S> {
     }
 
     fn bad_frame(&mut self, id: ConnectId, fault: &Fault, out: &mut Outgoing) {
-        tracing::debug!(connection = %id, %fault, "gRPC connection ended");
+        tracing::debug!(target: "rollcall_io::grpc", connection = %id, %fault, "gRPC connection ended");
         grpc::farewell(*fault, out.bytes());
     }
 

@@ -262,7 +262,7 @@ impl HttpServer {
         } in &self.listeners
         {
             if let Err(error) = SockRef::from(socket).shutdown(std::net::Shutdown::Both) {
-                tracing::warn!(%error, %address, "cannot shut the HTTP listener down");
+                tracing::warn!(target: "rollcall_io::http", %error, %address, "cannot shut the HTTP listener down");
             }
         }
         let deadline = Instant::now() + patience;
@@ -307,7 +307,7 @@ async fn accept_all<S: Service>(
             Err(error) => {
                 // Out of descriptors, as a rule: waiting a little beats spinning, and others may close meanwhile.
                 if !std::mem::replace(&mut has_failed, true) {
-                    tracing::warn!(%error, "cannot accept HTTP connections");
+                    tracing::warn!(target: "rollcall_io::http", %error, "cannot accept HTTP connections");
                 }
                 sleep(ACCEPT_PAUSE).await;
                 continue;
@@ -327,7 +327,7 @@ async fn accept_all<S: Service>(
         let progress = Rc::new(Progress::new());
         let Some(place) = places.take(origin.peer.ip(), &progress) else {
             if let Some(unsaid) = refusals.pass() {
-                tracing::warn!(%peer, %local, unsaid, "HTTP connection refused: connection limit reached");
+                tracing::warn!(target: "rollcall_io::http", %peer, %local, unsaid, "HTTP connection refused: connection limit reached");
             }
             refuse(stream);
             continue;

@@ -140,7 +140,7 @@ impl Wire {
         if let Err(error) =
             tuned.and_then(|()| socket.set_tcp_user_timeout(Some(limits::LINK_STUCK_MAX)))
         {
-            tracing::debug!(%error, "cannot set socket options on a peer link");
+            tracing::debug!(target: "rollcall_io::wire", %error, "cannot set socket options on a peer link");
         }
     }
 

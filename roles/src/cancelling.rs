@@ -47,6 +47,7 @@ impl MayCancel {
         let (met, whom) = (clients.len(), &clients[..clients.len().min(NAMED_MAX)]);
         let whom: Vec<_> = whom.iter().map(SocketAddr::to_string).collect();
         tracing::info!(
+            target: "rollcall::cancelling",
             met,
             whom = whom.join(", "),
             "registrations of clients removed"
@@ -66,6 +67,7 @@ impl MayCancel {
         if !is_allowed {
             if let Some(unsaid) = refusals.pass() {
                 tracing::warn!(
+                    target: "rollcall::cancelling",
                     asked = asked(),
                     named,
                     peer,
@@ -76,6 +78,7 @@ impl MayCancel {
             return;
         }
         tracing::info!(
+            target: "rollcall::cancelling",
             role = "session",
             protocol = "bolt",
             path = "CancelAddressRequest",

@@ -370,6 +370,7 @@ impl Line {
         let center = &*self.center;
         if self.is_heard.take() {
             tracing::info!(
+                target: "rollcall::centers",
                 center,
                 server,
                 why,
@@ -377,6 +378,7 @@ impl Line {
             );
         } else if !self.is_lost.replace(true) {
             tracing::warn!(
+                target: "rollcall::centers",
                 center,
                 server,
                 why,
@@ -390,7 +392,7 @@ impl Line {
     fn be_heard(&self, inbox: &Inbox) {
         self.is_heard.set(true);
         if self.is_lost.take() {
-            tracing::info!(center = &*self.center, "remote data center reachable again");
+            tracing::info!(target: "rollcall::centers", center = &*self.center, "remote data center reachable again");
             inbox.tell_news();
         }
     }
@@ -470,6 +472,7 @@ impl Line {
                     if let Some(unsaid) = self.refusals.pass() {
                         let center = &*self.center;
                         tracing::warn!(
+                            target: "rollcall::centers",
                             center,
                             why,
                             unsaid,

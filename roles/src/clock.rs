@@ -22,6 +22,7 @@ pub(crate) fn warn_of_doubts() {
     let now = Duration::from_millis(Clock::now().wall_ms);
     if let Some(why) = doubt(now, host::clock_is_synchronised()) {
         tracing::warn!(
+            target: "rollcall::clock",
             why,
             "the system clock may be wrong and there is no journal from a previous run; versions come from the clock, so clients that hold \
              higher versions ignore pushes until it catches up"

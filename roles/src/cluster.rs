@@ -78,6 +78,7 @@ impl Cluster {
         let runs_meta = own.is_some() || RaftFile::is_in(directory);
         if runs_meta && own.is_none() {
             tracing::info!(
+                target: "rollcall::cluster",
                 "this node was made a meta node at runtime; add it to [cluster] meta on all nodes"
             );
         }
@@ -144,9 +145,10 @@ impl Cluster {
     pub(crate) fn start(self, control: &Rc<Control>, was_alone: bool) -> io::Result<Rc<Member>> {
         let identity = self.local.identity();
         for address in self.door.iter().filter_map(|door| door.local_addr().ok()) {
-            tracing::info!(protocol = "links", %address, "listening");
+            tracing::info!(target: "rollcall::cluster", protocol = "links", %address, "listening");
         }
         tracing::info!(
+            target: "rollcall::cluster",
             cluster = &*identity.cluster,
             node = format!("{:016x}", identity.node.0),
             name = &*identity.name,
@@ -218,6 +220,7 @@ fn warn_of_loopback(config: &Config, told: &str) {
         .is_ok_and(|it| it.ip().is_loopback());
     if leads_nowhere && !config.cluster.listen.is_loopback() {
         tracing::warn!(
+            target: "rollcall::cluster",
             told,
             "this node advertises a loopback address, which remote clients cannot reach; \
              set a reachable address with --bind, --listen or --advertise"
@@ -232,6 +235,7 @@ impl Listener for LinkLog {
     fn up(&self, link: &LinkFacts) {
         let identity = &link.hello.identity;
         tracing::info!(
+            target: "rollcall::cluster",
             peer = &*identity.name,
             node = format!("{:016x}", identity.node.0),
             address = %link.address,
@@ -244,7 +248,7 @@ impl Listener for LinkLog {
     fn down(&self, link: &LinkFacts, why: &str) {
         let identity = &link.hello.identity;
         let direction = link.direction.as_str();
-        tracing::warn!(peer = &*identity.name, address = %link.address, direction, why, "link down");
+        tracing::warn!(target: "rollcall::cluster", peer = &*identity.name, address = %link.address, direction, why, "link down");
     }
 }
 

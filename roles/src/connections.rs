@@ -27,14 +27,14 @@ pub struct ConnectionLog;
 
 impl ConnectionListener for ConnectionLog {
     fn connected(&mut self, connect_id: ConnectId, peer: SocketAddr, local: SocketAddr) {
-        tracing::debug!(connection = %connect_id, %peer, %local, "client connected");
+        tracing::debug!(target: "rollcall::connections", connection = %connect_id, %peer, %local, "client connected");
     }
 
     fn disconnected(&mut self, connect_id: ConnectId, ended_by: EndedBy) {
         match ended_by {
             // Bad frames are told of by the address, and not each.
             EndedBy::Us(reason) if !matches!(reason, Reason::Drain | Reason::BadFrame) => {
-                tracing::info!(connection = %connect_id, ?reason, "client connection closed by the server");
+                tracing::info!(target: "rollcall::connections", connection = %connect_id, ?reason, "client connection closed by the server");
             }
             ended_by => {
                 let ended_by = match ended_by {
@@ -44,7 +44,7 @@ impl ConnectionListener for ConnectionLog {
                     EndedBy::Us(Reason::Drain) => "drain",
                     EndedBy::Us(_) => "invalid frame",
                 };
-                tracing::debug!(connection = %connect_id, ended_by, "client disconnected");
+                tracing::debug!(target: "rollcall::connections", connection = %connect_id, ended_by, "client disconnected");
             }
         }
     }

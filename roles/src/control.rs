@@ -159,7 +159,7 @@ impl Control {
                     operators.replace(&state, Some(cluster))
                 });
                 if let Ok(Err(error)) = written.await {
-                    tracing::warn!(%error, "cannot save the admin settings; a restart without the cluster would use older ones");
+                    tracing::warn!(target: "rollcall::control", %error, "cannot save the admin settings; a restart without the cluster would use older ones");
                 }
             }
             control.is_keeping.set(false);
@@ -174,10 +174,10 @@ impl Control {
             .set_aside();
         match aside {
             Ok(file) => {
-                tracing::warn!(file = %file.display(), "the cluster's admin settings replace this node's standalone settings; a copy of those was saved")
+                tracing::warn!(target: "rollcall::control", file = %file.display(), "the cluster's admin settings replace this node's standalone settings; a copy of those was saved")
             }
             Err(error) => {
-                tracing::error!(%error, "the cluster's admin settings replace this node's standalone settings; cannot save a copy of those")
+                tracing::error!(target: "rollcall::control", %error, "the cluster's admin settings replace this node's standalone settings; cannot save a copy of those")
             }
         }
     }
@@ -219,7 +219,7 @@ impl Control {
         }
         // Nobody receives from here on: who has no answer yet gets none.
         drop(self.waiting.take());
-        tracing::info!("stopping");
+        tracing::info!(target: "rollcall::control", "stopping");
         self.tell_all(|| ToCore::Stop);
         while self.owes() {
             bell.wait(|| self.mesh.borrow().is_quiet()).await;
@@ -255,7 +255,7 @@ impl Control {
     }
 
     fn begin_drain(&self) -> Instant {
-        tracing::info!(over_ms = self.drain.as_millis(), "draining");
+        tracing::info!(target: "rollcall::control", over_ms = self.drain.as_millis(), "draining");
         systemd::stopping();
         self.phase.set(Phase::Draining);
         if let Some(member) = self.member.get() {
@@ -308,7 +308,7 @@ impl Control {
             Ok(Err(error)) => error.to_string(),
             Err(_) => "the writer thread panicked".to_owned(),
         };
-        tracing::error!(why, "admin change rejected: cannot write it to disk");
+        tracing::error!(target: "rollcall::control", why, "admin change rejected: cannot write it to disk");
         Err(NotProposed::NotStored(why))
     }
 

@@ -239,7 +239,7 @@ impl Dns {
         }
         self.follow(now, question, service, names)
             .map_err(|reason| {
-                tracing::debug!(reason, name = %question.name, "cannot subscribe to the service of a DNS name");
+                tracing::debug!(target: "rollcall::dns", reason, name = %question.name, "cannot subscribe to the service of a DNS name");
                 Answer::refused(Code::ServFail)
             })
     }

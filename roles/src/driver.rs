@@ -213,6 +213,7 @@ impl Driver {
         if let Some(pause) = stood_still {
             let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
             tracing::warn!(
+                target: "rollcall::driver",
                 core = self.core.0,
                 pause_ms,
                 "event loop stalled; draining pending input and resetting idle timers"
@@ -265,11 +266,14 @@ impl Driver {
         for report in self.roles.machines.reports.drain(..) {
             match report {
                 Report::JournalDegraded(reason) => {
-                    tracing::error!(core, reason, "journal degraded; pushes continue without it")
+                    tracing::error!(target: "rollcall::driver", core, reason, "journal degraded; pushes continue without it")
                 }
-                Report::JournalRecovered => tracing::info!(core, "journal recovered"),
+                Report::JournalRecovered => {
+                    tracing::info!(target: "rollcall::driver", core, "journal recovered")
+                }
                 Report::ReturnExtended { missing, awaited } => {
                     tracing::warn!(
+                        target: "rollcall::driver",
                         core,
                         missing,
                         awaited,
@@ -277,7 +281,7 @@ impl Driver {
                     )
                 }
                 Report::ReturnOver { removed, awaited } => {
-                    tracing::info!(core, removed, awaited, "restart grace period ended")
+                    tracing::info!(target: "rollcall::driver", core, removed, awaited, "restart grace period ended")
                 }
             }
         }
@@ -396,6 +400,7 @@ impl Driver {
         let clients = self.clients_by_age().into_iter();
         let clients: Vec<_> = clients.map(|(_, id)| id).collect();
         tracing::debug!(
+            target: "rollcall::driver",
             core = self.core.0,
             clients = clients.len(),
             "draining client connections"

@@ -83,6 +83,7 @@ pub fn prepare(config: &mut Config) -> Result<(), HostError> {
     if room < config.session.connections_max {
         let asked = config.session.connections_max;
         tracing::warn!(
+            target: "rollcall::host",
             connections_max = room,
             asked,
             open_files = host.descriptors,
@@ -102,17 +103,20 @@ pub(crate) fn select_runtime(config: &NodeConfig, cores: usize) -> Result<Select
     };
     let mut selection = probe::select(preference, cores).map_err(HostError::IoUring)?;
     if let Some(reason) = &selection.fallback_reason {
-        tracing::warn!(%reason, "using the slower epoll runtime");
+        tracing::warn!(target: "rollcall::host", %reason, "using the slower epoll runtime");
     }
     if selection.has_reduced_rings() {
         tracing::info!(
+            target: "rollcall::host",
             "using smaller io_uring rings to fit the locked-memory limit; raise it with LimitMEMLOCK= or ulimit -l"
         );
     }
     match (config.transport, &selection.host.ring_refused) {
         (Transport::Plain, _) => selection.host.transport = TransportKind::Plain,
         (Transport::Ring, Some(reason)) => return Err(HostError::RingTransport(reason.clone())),
-        (Transport::Auto, Some(reason)) => tracing::warn!(reason, "using the plain transport"),
+        (Transport::Auto, Some(reason)) => {
+            tracing::warn!(target: "rollcall::host", reason, "using the plain transport")
+        }
         (Transport::Auto | Transport::Ring, None) => {}
     }
     Ok(selection)

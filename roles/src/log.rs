@@ -61,6 +61,7 @@ pub fn read_again() {
         Ok(config) => config,
         Err(error) => {
             return tracing::error!(
+                target: "rollcall::log",
                 error,
                 "cannot reload the configuration; keeping the current log settings"
             );
@@ -74,8 +75,12 @@ pub fn read_again() {
     trail::follow_one_in(follow_one_in);
     let changed = handle.reload(filter.to_env_filter());
     match changed {
-        Ok(()) => tracing::info!(%filter, follow_one_in, "log settings reloaded"),
-        Err(error) => tracing::error!(%error, "cannot change the log filter"),
+        Ok(()) => {
+            tracing::info!(target: "rollcall::log", %filter, follow_one_in, "log settings reloaded")
+        }
+        Err(error) => {
+            tracing::error!(target: "rollcall::log", %error, "cannot change the log filter")
+        }
     }
 }
 
@@ -166,7 +171,7 @@ fn write_lines(lines: &Receiver<Line>, mut out: impl Write) {
         let dropped = dropped_lines();
         if dropped > told {
             // Said to the log itself, in its own format; it finds room because a line was just taken out.
-            tracing::warn!(lines = dropped - told, "log lines dropped");
+            tracing::warn!(target: "rollcall::log", lines = dropped - told, "log lines dropped");
             told = dropped;
         }
     }

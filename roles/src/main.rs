@@ -271,9 +271,9 @@ fn serve(flags: Flags) -> Result<(), Error> {
     log::start(&config.log, Box::new(source)).map_err(Error::Log)?;
     host::prepare(&mut config)?;
     for warning in config.warnings() {
-        tracing::warn!("{warning}");
+        tracing::warn!(target: "rollcall", "{warning}");
     }
-    tracing::info!(version = rollcall::version(), "starting");
+    tracing::info!(target: "rollcall", version = rollcall::version(), "starting");
     Ok(node::run(config)?)
 }
 

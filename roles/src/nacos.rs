@@ -612,7 +612,7 @@ impl grpc::Service for Nacos {
                 match self.admission.place_of_app(&app) {
                     Ok(place) => drop(connection.place.replace(Some(place))),
                     Err(reason) => {
-                        tracing::warn!(peer = %connection.peer, %reason, "gRPC connection refused");
+                        tracing::warn!(target: "rollcall::nacos", peer = %connection.peer, %reason, "gRPC connection refused");
                         connection.line.cut(EndedBy::Us(Reason::Limit));
                     }
                 }
@@ -629,7 +629,7 @@ impl grpc::Service for Nacos {
             }
             Err(error) => {
                 let connection = connection.id;
-                tracing::debug!(%connection, %error, "ignoring an unrecognized message on a Nacos client stream");
+                tracing::debug!(target: "rollcall::nacos", %connection, %error, "ignoring an unrecognized message on a Nacos client stream");
             }
         }
     }

@@ -127,7 +127,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
     let raft = raft.transpose().map_err(StartError::Unavailable)?.flatten();
     let started = start_cores(&plan, seats, ports.clients, meshes, &mut signals)?;
     let Some((mut cores, gates)) = started else {
-        tracing::info!("stopped during startup");
+        tracing::info!(target: "rollcall::node", "stopped during startup");
         return Ok(());
     };
     if let Some(cluster) = &mut cluster {
@@ -165,7 +165,7 @@ fn join_all(cores: Vec<RunningCore>) -> Result<(), StartError> {
         let ended = core.join();
         ended.map_err(|_| StartError::Internal("a core panicked".to_owned()))?;
     }
-    tracing::info!("stopped");
+    tracing::info!(target: "rollcall::node", "stopped");
     Ok(())
 }
 
@@ -243,10 +243,10 @@ fn tell_of(directory: &DataDirectory, operators_lost: bool) {
     let path = directory.path().display();
     if let Some(mode) = directory.is_open_to_others() {
         let mode = format!("{mode:o}");
-        tracing::warn!(directory = %path, mode, "the data directory is readable by other users; run chmod 700 on it");
+        tracing::warn!(target: "rollcall::node", directory = %path, mode, "the data directory is readable by other users; run chmod 700 on it");
     }
     if operators_lost {
-        tracing::error!(directory = %path, "operators.redb is missing: admin settings (switches, blacklist, persistent data, disabled clients) are lost; restore a backup with `rollcall restore`");
+        tracing::error!(target: "rollcall::node", directory = %path, "operators.redb is missing: admin settings (switches, blacklist, persistent data, disabled clients) are lost; restore a backup with `rollcall restore`");
     }
 }
 
@@ -388,10 +388,10 @@ async fn serve(served: Served, mut bell: Bell) -> Result<Vec<RunningCore>, Start
         root,
     } = served;
     for address in bolt {
-        tracing::info!(role = "session", protocol = "bolt", %address, cores = facts.cores, "listening");
+        tracing::info!(target: "rollcall::node", role = "session", protocol = "bolt", %address, cores = facts.cores, "listening");
     }
     for (protocol, address) in others {
-        tracing::info!(role = "session", protocol, %address, "listening");
+        tracing::info!(target: "rollcall::node", role = "session", protocol, %address, "listening");
     }
     let set = MetaState::clone(&set);
     let was_alone = operators.cluster().is_none();
@@ -416,7 +416,7 @@ async fn serve(served: Served, mut bell: Bell) -> Result<Vec<RunningCore>, Start
     };
     if can_serve {
         gates.open();
-        tracing::info!("ready");
+        tracing::info!(target: "rollcall::node", "ready");
         systemd::ready("serving");
         for center in config.cluster.data_centers.0 {
             rt::spawn(admin::configure_center(Rc::clone(&control) as _, center));
@@ -451,11 +451,11 @@ fn serve_http(
             .serve(role, listeners, to_clients)
             .map_err(StartError::unavailable)?;
         for address in server.addresses() {
-            tracing::info!(role = role.as_str(), protocol = "http", %address, "listening");
+            tracing::info!(target: "rollcall::node", role = role.as_str(), protocol = "http", %address, "listening");
         }
         if let (Role::Session, Some(address)) = (role, server.addresses().next()) {
             let url = console::url(address, config.node.advertise.as_ref(), config.tls.http);
-            tracing::info!(%url, "web console available");
+            tracing::info!(target: "rollcall::node", %url, "web console available");
         }
         servers.push(server);
     }

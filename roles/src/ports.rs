@@ -169,7 +169,7 @@ fn unless_taken<T>(
         return Vec::new();
     };
     bind(listen).unwrap_or_else(|reason| {
-        tracing::warn!(%reason, "starting without this listener; set {key} to a free port, or to \"off\"");
+        tracing::warn!(target: "rollcall::ports", %reason, "starting without this listener; set {key} to a free port, or to \"off\"");
         Vec::new()
     })
 }

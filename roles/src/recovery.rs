@@ -109,13 +109,13 @@ impl Journals {
             None => true,
         };
         if current.is_some() && rule_is_new {
-            tracing::warn!(journal = %root.display(), "the journal may use a different mapping of services to cores; rewriting it");
+            tracing::warn!(target: "rollcall::recovery", journal = %root.display(), "the journal may use a different mapping of services to cores; rewriting it");
         }
         let is_gone = durability != Durability::Off
             && current.is_none()
             && root.with_extension(BEGUN).exists();
         if is_gone {
-            tracing::error!(journal = %root.display(), "the journal is missing; withholding pushes until publishers have had time to reconnect");
+            tracing::error!(target: "rollcall::recovery", journal = %root.display(), "the journal is missing; withholding pushes until publishers have had time to reconnect");
         }
         let is_other = |current: &Current| current.cores != cores || rule_is_new;
         let before = current.filter(is_other);
@@ -197,7 +197,7 @@ impl Journals {
         if !file.exists()
             && let Err(error) = replace(&file, b"")
         {
-            tracing::warn!(%error, "cannot write the journal marker file; a later start cannot detect a missing journal");
+            tracing::warn!(target: "rollcall::recovery", %error, "cannot write the journal marker file; a later start cannot detect a missing journal");
         }
     }
 
@@ -208,7 +208,7 @@ impl Journals {
         }
         let said = replace(&self.root.join(RULE), rule().as_bytes());
         if let Err(error) = said {
-            tracing::warn!(%error, "cannot record the mapping of services to cores; the next start will rewrite the journal");
+            tracing::warn!(target: "rollcall::recovery", %error, "cannot record the mapping of services to cores; the next start will rewrite the journal");
         }
     }
 
@@ -228,11 +228,11 @@ impl Journals {
             .and_then(|_| remove_if_there(&outdated));
         match removed {
             Ok(true) => {
-                tracing::info!(%journal, "removed the old journal because journaling is off")
+                tracing::info!(target: "rollcall::recovery", %journal, "removed the old journal because journaling is off")
             }
             Ok(false) => {}
             Err(error) => {
-                tracing::warn!(%journal, %error, "cannot remove the old journal; delete it before you turn journaling on again");
+                tracing::warn!(target: "rollcall::recovery", %journal, %error, "cannot remove the old journal; delete it before you turn journaling on again");
             }
         }
     }
@@ -244,7 +244,7 @@ impl Journals {
                 let removed = match self.is_damaged.load(Relaxed) {
                     true => set_aside(&path).map(|kept| {
                         let (era, kept) = (path.display(), kept.display());
-                        tracing::warn!(%era, %kept, "moved a damaged journal generation aside");
+                        tracing::warn!(target: "rollcall::recovery", %era, %kept, "moved a damaged journal generation aside");
                     }),
                     false => fs::remove_dir_all(&path),
                 };
@@ -305,6 +305,7 @@ impl Journals {
             damages += 1;
             let services = replayed.unwanted;
             tracing::warn!(
+                target: "rollcall::recovery",
                 core = core.0,
                 services,
                 "ignoring journaled services that belong to another core"
@@ -370,7 +371,7 @@ fn unsaid(root: &Path, why: &str) -> Result<Option<Current>, RecoveryError> {
         [era] => match eras(&root.join(era.to_string()))?.pop() {
             Some(last) => {
                 let cores = u16::try_from(last.saturating_add(1)).unwrap_or(u16::MAX);
-                tracing::warn!(file = %file.display(), why, era, cores, "cannot read which journal generation is current; using the only one");
+                tracing::warn!(target: "rollcall::recovery", file = %file.display(), why, era, cores, "cannot read which journal generation is current; using the only one");
                 Ok(Some(Current { era, cores }))
             }
             // The very first start was killed.

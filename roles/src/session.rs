@@ -90,7 +90,7 @@ impl Service<Bolt> for Roles {
             return;
         };
         if let Some(untold) = self.complain(peer.ip(), "", "frame") {
-            tracing::warn!(connection = %connect_id, %peer, %error, untold, "invalid frame; closing the connection (repeats from this address are counted, not logged)");
+            tracing::warn!(target: "rollcall::session", connection = %connect_id, %peer, %error, untold, "invalid frame; closing the connection (repeats from this address are counted, not logged)");
         }
     }
 
@@ -238,7 +238,7 @@ impl Roles {
             && let Glance { data_id, app } = Glance::at(frame)
             && let Some(untold) = self.complain(peer, &app, what_is_wrong(error))
         {
-            tracing::warn!(connection = %connect_id, %peer, service = data_id, app, reason = %error, untold, "request refused (repeats from this address are counted, not logged)");
+            tracing::warn!(target: "rollcall::session", connection = %connect_id, %peer, service = data_id, app, reason = %error, untold, "request refused (repeats from this address are counted, not logged)");
         }
         *match error {
             MessageError::UnknownClass { .. } | MessageError::WrongClass { .. } => {
@@ -274,7 +274,7 @@ impl Roles {
         if let Some(peer) = self.machines.session().peer(connect_id)
             && let Some(untold) = self.complain(peer.ip(), app, refusal.word())
         {
-            tracing::warn!(connection = %connect_id, %peer, service, app, reason = %refusal, untold, "registration refused (repeats with this address and reason are counted, not logged)");
+            tracing::warn!(target: "rollcall::session", connection = %connect_id, %peer, service, app, reason = %refusal, untold, "registration refused (repeats with this address and reason are counted, not logged)");
         }
     }
 

@@ -43,7 +43,7 @@ fn tell(state: &[NotifyState<'_>]) {
         return;
     };
     if let Err(error) = send(&socket, state) {
-        tracing::warn!(%error, "cannot notify the service manager");
+        tracing::warn!(target: "rollcall::systemd", %error, "cannot notify the service manager");
     }
 }
 

@@ -98,9 +98,9 @@ impl Tls {
             return;
         };
         match credentials.read_again() {
-            Ok(()) => tracing::info!("TLS files reloaded"),
+            Ok(()) => tracing::info!(target: "rollcall::tls", "TLS files reloaded"),
             Err(error) => {
-                tracing::error!(%error, "cannot reload the TLS files; keeping the previous certificate until they are fixed");
+                tracing::error!(target: "rollcall::tls", %error, "cannot reload the TLS files; keeping the previous certificate until they are fixed");
             }
         }
     }
@@ -123,7 +123,7 @@ impl Tls {
             if trouble != told
                 && let Some(trouble) = &trouble
             {
-                tracing::warn!("{trouble}");
+                tracing::warn!(target: "rollcall::tls", "{trouble}");
             }
             told = trouble;
         }

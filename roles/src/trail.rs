@@ -184,6 +184,7 @@ impl Trail {
             return;
         };
         tracing::info!(
+            target: "rollcall::trail",
             step, %service, core = self.core.0, untold,
             registration = with.registration.map(tracing::field::display),
             version = with.version.map(DatumVersion::wire),

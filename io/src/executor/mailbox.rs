@@ -54,7 +54,7 @@ impl<T> Mailbox<T> {
             match self.0.bell.try_clone().and_then(Readable::new) {
                 Ok(bell) => bell.next().await,
                 Err(error) => {
-                    tracing::warn!(%error, "cannot wait for messages from another executor; retrying");
+                    tracing::warn!(target: "rollcall_io::executor::mailbox", %error, "cannot wait for messages from another executor; retrying");
                     rt::sleep(limits::ACCEPT_RETRY).await;
                 }
             }

@@ -50,13 +50,15 @@ pub(super) async fn serve<S: Service>(
 ) {
     let peer = origin.peer;
     if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(%error, %peer, "cannot set TCP_NODELAY");
+        tracing::debug!(target: "rollcall_io::http::connection", %error, %peer, "cannot set TCP_NODELAY");
     }
     let stream = match &tls {
         None => Stream::Plain(stream),
         Some(tls) => match Box::pin(meet(stream, tls, &place)).await {
             Ok(stream) => stream,
-            Err(reason) => return tracing::debug!(%peer, reason, "HTTP connection refused"),
+            Err(reason) => {
+                return tracing::debug!(target: "rollcall_io::http::connection", %peer, reason, "HTTP connection refused");
+            }
         },
     };
     if let Stream::Tls(stream) = &stream {
@@ -74,7 +76,9 @@ pub(super) async fn resume<S: Service>(
 ) {
     match moving.arrive().await {
         Ok((stream, origin)) => go_on(stream, place, origin, service).await,
-        Err(error) => tracing::debug!(%error, "HTTP connection lost while moving to another core"),
+        Err(error) => {
+            tracing::debug!(target: "rollcall_io::http::connection", %error, "HTTP connection lost while moving to another core")
+        }
     }
 }
 
@@ -108,19 +112,23 @@ async fn go_on<S: Service>(
             drop(place);
             let stream = Rc::into_inner(wire.stream).expect("hyper has let go of it");
             if let Err(reason) = passage.give(stream.into_inner(), unread, origin) {
-                tracing::debug!(%peer, %reason, "closing HTTP connection");
+                tracing::debug!(target: "rollcall_io::http::connection", %peer, %reason, "closing HTTP connection");
             }
             return;
         }
         End::Endless(response) => match telling::tell(&wire, &place, *response).await {
             Ok(()) => {}
-            Err(reason) => tracing::debug!(%peer, reason, "closing HTTP connection"),
+            Err(reason) => {
+                tracing::debug!(target: "rollcall_io::http::connection", %peer, reason, "closing HTTP connection")
+            }
         },
         End::Over => {
             wire.progress.enter(Phase::Over);
             Box::pin(linger(&wire, &place)).await;
         }
-        End::Cut(reason) => tracing::debug!(%peer, reason, "closing HTTP connection"),
+        End::Cut(reason) => {
+            tracing::debug!(target: "rollcall_io::http::connection", %peer, reason, "closing HTTP connection")
+        }
     }
     shut_down(wire.stream.borrow().socket(), Shutdown::Both);
 }

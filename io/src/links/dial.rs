@@ -132,6 +132,7 @@ impl Dialling {
                 }
                 Err(Unreached::Refused(Failed::RefusedByPeer(Reason::Myself))) => {
                     tracing::info!(
+                        target: "rollcall_io::links::dial",
                         address = &*self.address,
                         "not connecting to a peer address that is this node"
                     );
@@ -171,8 +172,12 @@ impl Dialling {
         }
         let address = &*self.address;
         match unreached {
-            Unreached::Refused(_) => tracing::warn!(address, why, "peer link refused; retrying"),
-            _ => tracing::info!(address, why, "peer unreachable; retrying"),
+            Unreached::Refused(_) => {
+                tracing::warn!(target: "rollcall_io::links::dial", address, why, "peer link refused; retrying")
+            }
+            _ => {
+                tracing::info!(target: "rollcall_io::links::dial", address, why, "peer unreachable; retrying")
+            }
         }
         self.told.replace(why);
     }
@@ -210,6 +215,7 @@ impl Dialling {
         let link = self.meet(links, way).await.ok()?;
         let peer = &*link.peer().hello.identity.name;
         tracing::warn!(
+            target: "rollcall_io::links::dial",
             peer,
             relay,
             "peer reachable only through a relay; check the network between the two nodes"

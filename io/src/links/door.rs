@@ -55,7 +55,7 @@ async fn accept_all(
             Ok(stream) => stream,
             Err(error) => {
                 // Out of descriptors, as a rule: others may close meanwhile.
-                tracing::warn!(%error, "cannot accept peer connections");
+                tracing::warn!(target: "rollcall_io::links::door", %error, "cannot accept peer connections");
                 rt::sleep(limits::ACCEPT_RETRY).await;
                 continue;
             }

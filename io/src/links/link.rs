@@ -311,7 +311,7 @@ impl Link {
         let end = self.read().await;
         if let (End::Rubbish(error), Some(entry)) = (&end, &*self.entry.borrow()) {
             let peer = &*self.peer.hello.identity.name;
-            tracing::warn!(peer, %error, "closed because a message cannot be decoded");
+            tracing::warn!(target: "rollcall_io::links::link", peer, %error, "closed because a message cannot be decoded");
             entry.count_unreadable();
         }
         self.end(end);

@@ -122,6 +122,7 @@ impl Local {
         {
             let name = &*peer.hello.identity.name;
             tracing::warn!(
+                target: "rollcall_io::links::local",
                 peer = name,
                 ahead_ms,
                 "a peer's clock differs from this node's; synchronize both clocks"
@@ -161,7 +162,7 @@ impl Local {
 
     fn warn(&self, from: SocketAddr, reason: Reason, why: &str) {
         if let Some(unsaid) = self.may_tell(from, reason) {
-            tracing::warn!(%from, why, unsaid, "peer link refused");
+            tracing::warn!(target: "rollcall_io::links::local", %from, why, unsaid, "peer link refused");
         }
     }
 

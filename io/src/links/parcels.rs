@@ -122,7 +122,7 @@ impl Parcels {
             let node_id = format!("{:016x}", node.0);
             let link = self.links.link_to(node);
             let peer = link.as_ref().map(|link| &*link.peer().hello.identity.name);
-            tracing::warn!(node = node_id, peer, "closing peer link: send queue full");
+            tracing::warn!(target: "rollcall_io::links::parcels", node = node_id, peer, "closing peer link: send queue full");
             return self.links.cut(node);
         }
         outbox.parcels.push_back(parcel);
@@ -201,6 +201,7 @@ impl Service for Post {
             if out.len() > limits::LINK_STREAM_FRAME_BYTES_MAX {
                 let bytes = out.len() - before;
                 tracing::error!(
+                    target: "rollcall_io::links::parcels",
                     slot = parcel.slot.0,
                     bytes,
                     "dropping a peer message that exceeds the size limit"

@@ -68,7 +68,7 @@ impl Accepting {
         }
         self.logged_at = Some(now);
         let refused = std::mem::take(&mut self.unlogged_refusals);
-        tracing::warn!(%peer, refused, reason = %refusal, "connections refused");
+        tracing::warn!(target: "rollcall_io::net::accepting", %peer, refused, reason = %refusal, "connections refused");
     }
 }
 
@@ -114,7 +114,7 @@ impl<F: Framing> Net<F> {
         if let Err(error) = self.transport.adopt(key, socket) {
             self.slots.remove(key);
             self.accepting.admission.leave(peer.ip());
-            tracing::warn!(%peer, %error, "connection refused: cannot register the socket");
+            tracing::warn!(target: "rollcall_io::net::accepting", %peer, %error, "connection refused: cannot register the socket");
             self.traffic.refused += 1;
             return None;
         }
@@ -146,7 +146,7 @@ impl<F: Framing> Net<F> {
         if self.accepting.state == State::Stopped {
             return;
         }
-        tracing::warn!(%error, connections = self.slots.len(), "accepting stopped: raise the limit of open files");
+        tracing::warn!(target: "rollcall_io::net::accepting", %error, connections = self.slots.len(), "accepting stopped: raise the limit of open files");
         self.accepting.state = State::Lacking {
             retry_at: self.now + self.settings.accept_retry,
         };

@@ -102,6 +102,7 @@ impl<F: Framing> Net<F> {
     /// What the kernel has dropped may be bytes or the end of any connection: all of them are begun anew.
     pub(super) fn on_lost(&mut self) {
         tracing::error!(
+            target: "rollcall_io::net::closing",
             connections = self.slots.len(),
             "the kernel ran out of memory and dropped completions; closing this core's connections"
         );

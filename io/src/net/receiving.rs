@@ -241,11 +241,11 @@ impl<F: Framing> Net<F> {
             return;
         };
         if lacks_resource(error) {
-            tracing::warn!(peer = %connection.peer, %error, "connection failed because of a local error");
+            tracing::warn!(target: "rollcall_io::net::receiving", peer = %connection.peer, %error, "connection failed because of a local error");
             self.cut(key, EndedBy::Us(Reason::LocalError));
             return;
         }
-        tracing::trace!(peer = %connection.peer, %error, "connection broken");
+        tracing::trace!(target: "rollcall_io::net::receiving", peer = %connection.peer, %error, "connection broken");
         if !self.put_off_end(key, true) {
             self.cut(key, EndedBy::Peer);
         }
@@ -259,7 +259,7 @@ impl<F: Framing> Net<F> {
             let Some((key, connection)) = self.worst(Deadline::Frame, size) else {
                 return;
             };
-            tracing::warn!(peer = %connection.peer, bytes = connection.partial.len(), "closing connection: incomplete frames exceed this core's memory limit");
+            tracing::warn!(target: "rollcall_io::net::receiving", peer = %connection.peer, bytes = connection.partial.len(), "closing connection: incomplete frames exceed this core's memory limit");
             self.cut(key, EndedBy::Us(Reason::PartialLimit));
         }
     }

@@ -62,7 +62,7 @@ impl<F: Framing> Net<F> {
                 return;
             };
             let (peer, bytes) = (connection.peer, connection.flight_bytes);
-            tracing::warn!(%peer, bytes, "closing slow reader: unsent data exceeds this core's memory limit");
+            tracing::warn!(target: "rollcall_io::net::sending", %peer, bytes, "closing slow reader: unsent data exceeds this core's memory limit");
             // Its flight comes back in a later turn.
             freed += bytes;
             self.cut(key, EndedBy::Us(Reason::SlowReader));

@@ -129,7 +129,7 @@ impl<F: Framing> Net<F> {
                 let peer = connection.peer;
                 self.traffic.refused_plain += 1;
                 if let Some(unsaid) = self.tls.complaints.pass() {
-                    tracing::warn!(%peer, unsaid, "connection refused: the client sent plaintext where TLS is required");
+                    tracing::warn!(target: "rollcall_io::net::speech", %peer, unsaid, "connection refused: the client sent plaintext where TLS is required");
                 }
                 self.cut(key, EndedBy::Us(Reason::BadFrame));
                 return false;
@@ -185,7 +185,7 @@ impl<F: Framing> Net<F> {
         self.traffic.tls_faults += 1;
         let peer = self.slots.find(key).map(|connection| connection.peer);
         if let (Some(peer), Some(unsaid)) = (peer, self.tls.complaints.pass()) {
-            tracing::warn!(%peer, reason = %fault, unsaid, "TLS failed, closing");
+            tracing::warn!(target: "rollcall_io::net::speech", %peer, reason = %fault, unsaid, "TLS failed, closing");
         }
         self.end(key, EndedBy::Us(Reason::BadFrame));
     }

@@ -43,7 +43,7 @@ impl Readable {
         };
         if let Err(error) = read {
             // No cause is known. The pause prevents a busy loop.
-            tracing::warn!(%error, "cannot read a wake-up descriptor");
+            tracing::warn!(target: "rollcall_io::runtime::counter", %error, "cannot read a wake-up descriptor");
             Timer::new(Duration::from_millis(100)).await;
         }
     }

@@ -132,7 +132,9 @@ impl Conversation {
                     while let Some(record) = said.next_record() {
                         match record {
                             Ok(record) => heard.extend_from_slice(record.payload),
-                            Err(error) => tracing::debug!(%error, "a TLS record was lost"),
+                            Err(error) => {
+                                tracing::debug!(target: "rollcall_io::tls::conversation", %error, "a TLS record was lost")
+                            }
                         }
                     }
                 }

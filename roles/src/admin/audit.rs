@@ -45,7 +45,7 @@ impl Audit {
         | Problem::Forbidden { why }
         | Problem::Misdirected { why }) = problem
         else {
-            tracing::debug!(role = role.as_str(), %method, path, %peer, %problem, "HTTP request failed");
+            tracing::debug!(target: "rollcall::admin::audit", role = role.as_str(), %method, path, %peer, %problem, "HTTP request failed");
             return;
         };
         let mut refusals = self.refusals.borrow_mut();
@@ -54,7 +54,7 @@ impl Audit {
             .or_insert_with(|| Seldom::new(REFUSALS_TOLD, REFUSALS_TOLD_IN));
         if let Some(unsaid) = seldom.pass() {
             let asked = shortened(of_pairs(&Params::of_query(head.uri.query())));
-            tracing::warn!(role = role.as_str(), %method, path, asked, %peer, status, why, unsaid, "HTTP request refused");
+            tracing::warn!(target: "rollcall::admin::audit", role = role.as_str(), %method, path, asked, %peer, status, why, unsaid, "HTTP request refused");
         }
     }
 }
@@ -77,7 +77,7 @@ impl Drop for Entry {
             let Self {
                 path, asked, peer, ..
             } = self;
-            tracing::warn!(role, path, asked, %peer, %right, "admin change with unknown outcome: the client disconnected");
+            tracing::warn!(target: "rollcall::admin::audit", role, path, asked, %peer, %right, "admin change with unknown outcome: the client disconnected");
         }
     }
 }
@@ -122,13 +122,13 @@ impl Entry {
         let role = role.as_str();
         match came {
             Some(Came::Refused(why)) => {
-                tracing::warn!(role, path, asked, %peer, %right, applied = false, why, "admin change");
+                tracing::warn!(target: "rollcall::admin::audit", role, path, asked, %peer, %right, applied = false, why, "admin change");
             }
             Some(Came::Met(met)) => {
-                tracing::info!(role, path, asked, %peer, %right, applied = true, met, "admin change");
+                tracing::info!(target: "rollcall::admin::audit", role, path, asked, %peer, %right, applied = true, met, "admin change");
             }
             None => {
-                tracing::info!(role, path, asked, %peer, %right, applied = true, "admin change");
+                tracing::info!(target: "rollcall::admin::audit", role, path, asked, %peer, %right, applied = true, "admin change");
             }
         }
         changed

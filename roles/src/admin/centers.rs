@@ -65,9 +65,11 @@ pub(crate) async fn configure(node: Rc<dyn Node>, center: Center) {
     while node.meta().provided(&Center::id(&center.name)).is_none() {
         let command = put(&*node, &center);
         match node.propose(command).await {
-            Ok(_) => tracing::info!(center = &*center.name, "remote data center added"),
+            Ok(_) => {
+                tracing::info!(target: "rollcall::admin::centers", center = &*center.name, "remote data center added")
+            }
             Err(NotProposed::Refused(why)) => {
-                tracing::error!(center = &*center.name, %why, "cannot add the remote data center");
+                tracing::error!(target: "rollcall::admin::centers", center = &*center.name, %why, "cannot add the remote data center");
                 return;
             }
             Err(_) => rt::sleep(TOLD_AGAIN_AFTER).await,

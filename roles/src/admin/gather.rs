@@ -182,7 +182,7 @@ impl Out {
             let written = write(&mut out).await;
             let written = out.broken.take().map_or(written, Err);
             written.map_err(|unanswered| {
-                tracing::warn!(%unanswered, "HTTP response aborted");
+                tracing::warn!(target: "rollcall::admin::gather", %unanswered, "HTTP response aborted");
                 Interrupted(unanswered.to_string())
             })?;
             out.sink.send(out.buffer.into()).await;

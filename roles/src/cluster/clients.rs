@@ -85,6 +85,7 @@ impl Member {
             let round = balance.and_then(|it| it.borrow_mut().look(Clock::monotonic(), &census));
             if let (Some(round), Some(control)) = (round, self.control.upgrade()) {
                 tracing::info!(
+                    target: "rollcall::cluster::clients",
                     clients = self.clients.here(),
                     part = round.part,
                     "rebalancing clients: moving some connections to nodes with fewer clients"

@@ -259,6 +259,7 @@ impl Member {
             if now.since(said_at) >= limits::IN_STEP_MAX {
                 said_at = now;
                 tracing::warn!(
+                    target: "rollcall::cluster::member",
                     "still waiting to join the cluster; clients are not served until then"
                 );
                 systemd::still_starting("waiting for the cluster", 2 * limits::IN_STEP_MAX);
@@ -398,6 +399,7 @@ impl Member {
                 let former = self.state.replace(*state);
                 if former.founding().is_some() && former.generation() < generation {
                     tracing::warn!(
+                        target: "rollcall::cluster::member",
                         generation,
                         "the cluster was recovered from one meta node; switching to its generation"
                     );
@@ -440,12 +442,13 @@ impl Member {
             }
             ClusterCommand::Adopt(_) => self.replace_at_cores(),
             ClusterCommand::NodeJoined(node) if *done != Done::Unchanged => {
-                tracing::info!(node = %node.name, roles = %node.roles, address = &*node.advertised.links, "node joined the cluster");
+                tracing::info!(target: "rollcall::cluster::member", node = %node.name, roles = %node.roles, address = &*node.advertised.links, "node joined the cluster");
             }
             ClusterCommand::NodeLeft { id, .. } if *done != Done::Unchanged => {
                 // A node that is not listed has left already, or never joined.
                 let Some(node) = leaving else { return };
                 tracing::info!(
+                    target: "rollcall::cluster::member",
                     node = format!("{:016x}", id.0),
                     name = &*node.name,
                     address = &*node.advertised.links,

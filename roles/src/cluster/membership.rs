@@ -68,6 +68,7 @@ impl Member {
                 Ok(Err(ClusterRefusal::Ended { .. })) => {
                     let life = host::random();
                     tracing::warn!(
+                        target: "rollcall::cluster::membership",
                         "the cluster declared this node dead; rejoining with a new incarnation"
                     );
                     {
@@ -78,7 +79,7 @@ impl Member {
                     member.tend();
                 }
                 Ok(Err(refused)) if !member.was_refused.replace(true) => {
-                    tracing::error!(%refused, "the cluster refused this node; retrying");
+                    tracing::error!(target: "rollcall::cluster::membership", %refused, "the cluster refused this node; retrying");
                 }
                 // It asks again soon.
                 Ok(Ok(_) | Err(_)) | Err(_) => {}
@@ -109,6 +110,7 @@ impl Member {
         }
         self.is_in_step.set(true);
         tracing::info!(
+            target: "rollcall::cluster::membership",
             epoch = self.state.borrow().epoch(),
             "in sync with the cluster"
         );
@@ -121,6 +123,7 @@ impl Member {
         if bytes > limits::ADOPTED_BYTES_MAX {
             let max = limits::ADOPTED_BYTES_MAX;
             tracing::error!(
+                target: "rollcall::cluster::membership",
                 bytes,
                 max,
                 "this node's standalone admin settings are too large to import into the cluster; apply them again"
@@ -138,7 +141,7 @@ impl Member {
             member.is_adopting.set(false);
             // If not, it looks again soon: the cluster may hold something by then.
             if matches!(outcome, Ok(Ok(_))) {
-                tracing::info!("imported this node's standalone admin settings into the cluster");
+                tracing::info!(target: "rollcall::cluster::membership", "imported this node's standalone admin settings into the cluster");
                 member.tend();
             }
         });
@@ -202,6 +205,7 @@ impl Member {
             for (id, incarnation) in gone {
                 let listed = member.state().node(id).cloned();
                 tracing::warn!(
+                    target: "rollcall::cluster::membership",
                     node = format!("{:016x}", id.0),
                     name = listed.as_ref().map(|node| &*node.name),
                     address = listed.as_ref().map(|node| &*node.advertised.links),

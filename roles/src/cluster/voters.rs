@@ -61,7 +61,7 @@ impl Member {
             me.roles
         };
         self.local.plays(roles);
-        tracing::info!(%roles, "node roles changed by an operator");
+        tracing::info!(target: "rollcall::cluster::voters", %roles, "node roles changed by an operator");
         self.tend();
         Ok(())
     }
@@ -112,6 +112,7 @@ impl Member {
             drop(self.under_way.take());
             self.hear_from(Source::Links(follower));
             tracing::warn!(
+                target: "rollcall::cluster::voters",
                 "this node was removed from the Raft group; remove it from [cluster] meta too, or it will rejoin at its next start"
             );
         } else {

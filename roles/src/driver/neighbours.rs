@@ -52,7 +52,7 @@ impl Driver {
                 Ok(parcels) => links.parcels = Some(parcels),
                 Err(error) => {
                     let core = self.core.0;
-                    tracing::error!(core, %error, "cannot start peer links; retrying with the next slot table");
+                    tracing::error!(target: "rollcall::driver::neighbours", core, %error, "cannot start peer links; retrying with the next slot table");
                     return;
                 }
             }

@@ -31,7 +31,7 @@ impl<P: RaftPeers> RaftNode<P> {
                 Step::Found(ids) => self.found(ids).await,
                 Step::Join(via) => drop(self.join(*via, address).await),
                 Step::Wait(why) if told.as_ref() != Some(&step) => {
-                    tracing::info!(%why, "waiting to form or join the Raft group");
+                    tracing::info!(target: "rollcall::meta::boot", %why, "waiting to form or join the Raft group");
                 }
                 Step::Wait(_) => {}
             }
@@ -52,6 +52,7 @@ impl<P: RaftPeers> RaftNode<P> {
         let listed: BTreeSet<_> = self.charter.listed.iter().map(|it| &**it).collect();
         if held != listed {
             tracing::warn!(
+                target: "rollcall::meta::boot",
                 held = Vec::from_iter(held).join(", "),
                 listed = Vec::from_iter(listed).join(", "),
                 "the Raft members differ from [cluster] meta; using the Raft members"
@@ -131,13 +132,18 @@ impl<P: RaftPeers> RaftNode<P> {
         let members = members.map(|(id, address)| (id.0, BasicNode::new(address)));
         let members: BTreeMap<_, _> = members.collect();
         match self.raft.initialize(members).await {
-            Ok(()) => tracing::info!(nodes = ids.len(), "bootstrapping a new cluster"),
+            Ok(()) => {
+                tracing::info!(target: "rollcall::meta::boot", nodes = ids.len(), "bootstrapping a new cluster")
+            }
             // Somebody else's word was faster: this node is not empty any more.
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => tracing::info!(
+                target: "rollcall::meta::boot",
                 error = "the node already has a Raft log or vote",
                 "skipping cluster bootstrap on this node"
             ),
-            Err(error) => tracing::info!(%error, "skipping cluster bootstrap on this node"),
+            Err(error) => {
+                tracing::info!(target: "rollcall::meta::boot", %error, "skipping cluster bootstrap on this node")
+            }
         }
     }
 

@@ -105,7 +105,7 @@ impl<P: RaftPeers> RaftNode<P> {
             .into_iter()
             .filter(|(_, reply)| matches!(reply, Reply::Canvass(true)));
         let willing: BTreeSet<_> = willing.map(|(id, _)| id).chain([self.me]).collect();
-        tracing::debug!(willing = self.describe(&willing), "Raft pre-vote finished");
+        tracing::debug!(target: "rollcall::meta::election", willing = self.describe(&willing), "Raft pre-vote finished");
         let is_majority =
             |voters: &BTreeSet<u64>| voters.intersection(&willing).count() * 2 > voters.len();
         let configurations = membership.membership().get_joint_config();

@@ -173,7 +173,7 @@ impl<P: RaftPeers> RaftNode<P> {
     pub(super) async fn end_raft(&self) {
         self.has_ended.set(true);
         if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(%error, "Raft did not shut down cleanly");
+            tracing::warn!(target: "rollcall::meta::raft", %error, "Raft did not shut down cleanly");
         }
     }
 
@@ -309,6 +309,7 @@ impl<P: RaftPeers> RaftNode<P> {
             && !self.is_in_trouble.replace(true)
         {
             tracing::error!(
+                target: "rollcall::meta::raft",
                 trouble,
                 "Raft stopped on this node; fix the cause and restart the node"
             );
@@ -321,10 +322,11 @@ impl<P: RaftPeers> RaftNode<P> {
             Leadership::Leads { .. } => ("leader", self.me),
             Leadership::Follows(NodeId(leader)) => ("follower", leader),
             Leadership::Nobody => {
-                return tracing::info!(leadership = "none", term, "Raft leader lost");
+                return tracing::info!(target: "rollcall::meta::raft", leadership = "none", term, "Raft leader lost");
             }
         };
         tracing::info!(
+            target: "rollcall::meta::raft",
             leadership,
             leader = self.peers.name_of(NodeId(leader)),
             address = self.address_of(leader),

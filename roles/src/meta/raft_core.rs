@@ -275,7 +275,7 @@ impl Core {
     fn forget(&self) {
         if let Err(error) = RaftFile::remove(&self.plan.directory) {
             let directory = self.plan.directory.display();
-            tracing::warn!(%directory, %error, "cannot delete the Raft state; remove raft.redb and raft-owner manually");
+            tracing::warn!(target: "rollcall::meta::raft_core", %directory, %error, "cannot delete the Raft state; remove raft.redb and raft-owner manually");
         }
     }
 }

@@ -73,6 +73,7 @@ impl<P: RaftPeers> RaftNode<P> {
             let (name, address) = (self.peers.name_of(NodeId(id)), self.address_of(id));
             let changed = self.raft.change_membership(voters, false).await;
             tracing::info!(
+                target: "rollcall::meta::voters",
                 node = format!("{id:016x}"),
                 name,
                 address,
@@ -121,6 +122,7 @@ impl<P: RaftPeers> RaftNode<P> {
         voters.insert(id);
         let votes = self.raft.change_membership(voters, false).await;
         tracing::info!(
+            target: "rollcall::meta::voters",
             node = format!("{id:016x}"),
             name = self.peers.name_of(NodeId(id)),
             address,
@@ -150,6 +152,7 @@ impl<P: RaftPeers> RaftNode<P> {
             let change = node.raft.change_membership(voters, false);
             let ended = Runtime::timeout(JOIN_PATIENCE, change).await;
             tracing::info!(
+                target: "rollcall::meta::voters",
                 is_done = matches!(ended, Ok(Ok(_))),
                 "completing an interrupted Raft membership change"
             );

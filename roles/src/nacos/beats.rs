@@ -200,7 +200,7 @@ impl Nacos {
         rt::spawn(async move {
             let published = nacos.publish(&connection, &service, instance.as_slice());
             if let Err(reason) = published.await {
-                tracing::debug!(%reason, "cannot update a Nacos instance that missed its heartbeats");
+                tracing::debug!(target: "rollcall::nacos::beats", %reason, "cannot update a Nacos instance that missed its heartbeats");
             }
         });
     }

@@ -34,7 +34,7 @@ impl Nacos {
             Err(misunderstood) => {
                 self.count_refused();
                 let connection = connection.id;
-                tracing::debug!(%connection, reason = %misunderstood, "Nacos request refused");
+                tracing::debug!(target: "rollcall::nacos::calls", %connection, reason = %misunderstood, "Nacos request refused");
                 return Answer::from(misunderstood).message("");
             }
         };
@@ -101,6 +101,7 @@ impl Nacos {
         if self.rules.traced.contains(&connection.peer.ip()) {
             let client = &connection.name;
             tracing::info!(
+                target: "rollcall::nacos::calls",
                 client,
                 asks = shortened(request),
                 "request from a traced Nacos client"

@@ -242,7 +242,7 @@ impl Nacos {
             && looked.note(answers)
         {
             let service = &looked.persistent.service.name;
-            tracing::info!(%address, service, answers, "health of a persistent instance changed");
+            tracing::info!(target: "rollcall::nacos::persistent", %address, service, answers, "health of a persistent instance changed");
             self.show(&looked.shown(), false);
         }
     }
@@ -252,7 +252,9 @@ impl Nacos {
         let Persistent { service, instance } = persistent;
         let connection = match self.keeper() {
             Ok(connection) => connection,
-            Err(reason) => return tracing::warn!(reason, "cannot publish persistent instances"),
+            Err(reason) => {
+                return tracing::warn!(target: "rollcall::nacos::persistent", reason, "cannot publish persistent instances");
+            }
         };
         let service = service.data_info_id(&mut self.names.borrow_mut());
         let (id, text) = (register_id(instance), instance.to_string());
@@ -264,7 +266,7 @@ impl Nacos {
         rt::spawn(async move {
             let shown = nacos.see_to(&connection, &service, (&id, &text), answer);
             if let Err(reason) = shown.await {
-                tracing::warn!(reason, text, "cannot publish a persistent instance");
+                tracing::warn!(target: "rollcall::nacos::persistent", reason, text, "cannot publish a persistent instance");
             }
         });
     }

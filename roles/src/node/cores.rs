@@ -220,6 +220,7 @@ async fn prepare_core(
         ))),
         Some(failure) => {
             tracing::error!(
+                target: "rollcall::node::cores",
                 core = seat.core.0,
                 reason = failure,
                 "journal degraded; serving without persistence"

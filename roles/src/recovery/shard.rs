@@ -110,7 +110,7 @@ impl<'a> Reading<'a> {
         let has_mark = has_mark.contains(&File::Gap);
         if has_mark {
             let folder = folder.path().display();
-            tracing::warn!(%folder, "a disk write failed in the previous run, so the journal may be stale; withholding pushes until publishers have had time to reconnect");
+            tracing::warn!(target: "rollcall::recovery::shard", %folder, "a disk write failed in the previous run, so the journal may be stale; withholding pushes until publishers have had time to reconnect");
         }
         if reader.cleans {
             clean(folder, &segments).map_err(RecoveryError::Disk)?;
@@ -155,7 +155,7 @@ impl<'a> Reading<'a> {
             }
             Err(error) => {
                 self.damages += 1;
-                tracing::warn!(file = %path.display(), error, segments = there.len(), "cannot read the journal manifest; replaying all segments found");
+                tracing::warn!(target: "rollcall::recovery::shard", file = %path.display(), error, segments = there.len(), "cannot read the journal manifest; replaying all segments found");
             }
         }
         if reader.cleans && bytes.is_some() && !is_readable {
@@ -179,7 +179,7 @@ impl<'a> Reading<'a> {
                 lost = true;
                 self.damages += 1;
                 let file = folder.path().join(file.to_string());
-                tracing::warn!(file = %file.display(), "journal segment empty or missing; replaying the other segments");
+                tracing::warn!(target: "rollcall::recovery::shard", file = %file.display(), "journal segment empty or missing; replaying the other segments");
             }
         }
         Ok(lost)
@@ -213,7 +213,7 @@ impl<'a> Reading<'a> {
                 }
                 Scanned::Damage { from, to, why } => {
                     self.damages += 1;
-                    tracing::warn!(file = %path.display(), from, to, %why, "journal damaged; keeping the intact records");
+                    tracing::warn!(target: "rollcall::recovery::shard", file = %path.display(), from, to, %why, "journal damaged; keeping the intact records");
                 }
             };
             refused = scanner.scan(chunk, found).err();
@@ -224,7 +224,7 @@ impl<'a> Reading<'a> {
             // The manifest would have told what is needed to read it all the same.
             Some(error @ (HeaderError::Damaged | HeaderError::NotASegment)) => {
                 self.damages += 1;
-                tracing::warn!(file = %path.display(), %error, "cannot read a journal segment");
+                tracing::warn!(target: "rollcall::recovery::shard", file = %path.display(), %error, "cannot read a journal segment");
                 if reader.cleans {
                     keep(folder, file)?;
                 }
@@ -250,11 +250,11 @@ impl<'a> Reading<'a> {
             // No power was cut since: what the kernel was given is there, unless it is damaged.
             Tail::Damaged { offset, why } if is_of_this_start => {
                 self.damages += 1;
-                tracing::warn!(file = %path.display(), from = offset, to = len, %why, "journal damaged; keeping the intact records");
+                tracing::warn!(target: "rollcall::recovery::shard", file = %path.display(), from = offset, to = len, %why, "journal damaged; keeping the intact records");
                 offset
             }
             Tail::Torn { offset } | Tail::Damaged { offset, .. } => {
-                tracing::info!(file = %path.display(), offset, "journal ends with an incomplete write; truncating it");
+                tracing::info!(target: "rollcall::recovery::shard", file = %path.display(), offset, "journal ends with an incomplete write; truncating it");
                 offset
             }
             _ => len,
@@ -272,7 +272,7 @@ impl<'a> Reading<'a> {
         if now.since(self.reported) >= PROGRESS_EVERY {
             self.reported = now;
             let seconds = now.since(self.began).as_secs();
-            tracing::info!(core = self.core.0, file = %path.display(), bytes = self.bytes, seconds, "replaying the journal");
+            tracing::info!(target: "rollcall::recovery::shard", core = self.core.0, file = %path.display(), bytes = self.bytes, seconds, "replaying the journal");
         }
     }
 
@@ -285,6 +285,7 @@ impl<'a> Reading<'a> {
             return replayed;
         }
         tracing::info!(
+            target: "rollcall::recovery::shard",
             core = self.core.0,
             publishers,
             services = replayed.services.len(),
@@ -336,6 +337,6 @@ fn header(folder: &Folder, segment: u64) -> Option<Header> {
 fn keep(folder: &Folder, file: File) -> Result<(), RecoveryError> {
     let kept = folder.set_aside(file).map_err(RecoveryError::Disk)?;
     let path = folder.path().join(file.to_string());
-    tracing::warn!(file = %path.display(), kept = %kept.display(), "moved an unreadable journal file aside");
+    tracing::warn!(target: "rollcall::recovery::shard", file = %path.display(), kept = %kept.display(), "moved an unreadable journal file aside");
     Ok(())
 }

@@ -148,14 +148,14 @@ impl Warnings {
                         "[session] listen does not cover the interface that this client used: set it to [::]:9600, or set [node] advertise"
                     }
                 };
-                tracing::warn!(%peer, %local, %listen, unsaid, advice, "cannot offer this node to a client: no reachable Bolt address");
+                tracing::warn!(target: "rollcall::admin::discovery::own", %peer, %local, %listen, unsaid, advice, "cannot offer this node to a client: no reachable Bolt address");
             }
             Ok(named) if named.host.contains(':') => {
                 let Some(unsaid) = self.unparsable.pass() else {
                     return;
                 };
                 let advice = "set [node] advertise to a host name, or add an IPv4 address to the interface and make [session] listen cover it";
-                tracing::warn!(%peer, %local, %listen, unsaid, advice, "discovery returned an IPv6 address, which Java clients cannot parse");
+                tracing::warn!(target: "rollcall::admin::discovery::own", %peer, %local, %listen, unsaid, advice, "discovery returned an IPv6 address, which Java clients cannot parse");
             }
             Ok(_) => {}
         }
