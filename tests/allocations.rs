@@ -5,18 +5,18 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::net::SocketAddr;
 
-use rollcall_core::bolt::Protocol;
 use rollcall_core::data::journal::Journal;
 use rollcall_core::data::{self, Data};
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Machine, Now};
-use rollcall_core::message::Boxes;
-use rollcall_core::names::{ConnectId, CoreId, DataInfoId, Member, RegisterId, Scope};
+use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, Member, RegisterId, Scope};
+use rollcall_core::model::version::DatumVersion;
+use rollcall_core::protocol::bolt::Protocol;
+use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::answer::ReplyTo;
 use rollcall_core::session::request::{Declared, Request};
 use rollcall_core::session::{Effect, Event, Place, Session};
-use rollcall_core::tables::Seed;
-use rollcall_core::version::DatumVersion;
+use rollcall_core::support::tables::Seed;
 
 const SUBSCRIBERS: u32 = 1000;
 /// The record, its notice, the body and what holds it: none of it per subscriber.

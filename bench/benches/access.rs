@@ -3,13 +3,15 @@
 use std::hint::black_box;
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use rollcall_core::access::{Key, Keys, Pattern, Power, Right};
-use rollcall_core::bolt::{CODEC_HESSIAN, Frame, Kind, Protocol};
-use rollcall_core::hessian::Writer;
-use rollcall_core::link::Secret;
-use rollcall_core::message::{Credentials, EventType, PublisherRegister, publisher_register};
+use rollcall_core::auth::{Key, Keys, Pattern, Power, Right};
+use rollcall_core::cluster::link::Secret;
+use rollcall_core::encoding::hessian::Writer;
 use rollcall_core::meta::{MetaCommand, MetaState};
-use rollcall_core::names::DataInfoId;
+use rollcall_core::model::names::DataInfoId;
+use rollcall_core::protocol::bolt::{CODEC_HESSIAN, Frame, Kind, Protocol};
+use rollcall_core::protocol::sofa::{
+    Credentials, EventType, PublisherRegister, publisher_register,
+};
 
 const NOW_MS: u64 = 1_795_322_700_000;
 

@@ -4,12 +4,12 @@ use std::hint::black_box;
 use std::time::Duration;
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use rollcall_core::bolt::{CODEC_HESSIAN, Frame, Kind, Protocol};
 use rollcall_core::client::{Change, Client, Heard, Identity, Lists, Registration};
 use rollcall_core::machine::Instant;
-use rollcall_core::message::Boxes;
-use rollcall_core::message::received_data::{self, Prefix};
-use rollcall_core::names::{DataInfoId, RegisterId, Scope};
+use rollcall_core::model::names::{DataInfoId, RegisterId, Scope};
+use rollcall_core::protocol::bolt::{CODEC_HESSIAN, Frame, Kind, Protocol};
+use rollcall_core::protocol::sofa::Boxes;
+use rollcall_core::protocol::sofa::received_data::{self, Prefix};
 
 /// Each is another program: the memory of one that was pushed to is in no cache when it is again.
 const PROGRAMS: usize = 1_000;

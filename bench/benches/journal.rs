@@ -11,10 +11,10 @@ use rollcall_core::data::journal::replay::{Replay, Replayed};
 use rollcall_core::data::journal::segment::{
     BLOCK_BYTES, Expected, Header, Scanned, Scanner, SegmentWriter,
 };
-use rollcall_core::names::{DataInfoId, Interner, RegisterId};
-use rollcall_core::publisher::{Holder, Order, Publisher};
-use rollcall_core::tables::Seed;
-use rollcall_core::version::DatumVersion;
+use rollcall_core::model::names::{DataInfoId, Interner, RegisterId};
+use rollcall_core::model::publisher::{Holder, Order, Publisher};
+use rollcall_core::model::version::DatumVersion;
+use rollcall_core::support::tables::Seed;
 
 /// Who keep renewing what they publish, a service each, so many registrations in a run.
 const CLIENTS: usize = 2;

@@ -7,21 +7,21 @@ use std::process::Command;
 use std::sync::Arc;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
-use rollcall_core::bolt::{CODEC_HESSIAN, Protocol};
+use rollcall_core::cluster::exchange::{ToData, Token};
 use rollcall_core::data::journal::Journal;
 use rollcall_core::data::{self, Data};
-use rollcall_core::exchange::{ToData, Token};
 use rollcall_core::machine::{Instant, Machine, Now};
-use rollcall_core::message::Boxes;
-use rollcall_core::names::{
+use rollcall_core::model::names::{
     ConnectId, CoreId, DataInfoId, Member, Name, NodeId, RegisterId, Scope,
 };
-use rollcall_core::publisher::{Holder, Order, Publisher};
+use rollcall_core::model::publisher::{Holder, Order, Publisher};
+use rollcall_core::model::version::DatumVersion;
+use rollcall_core::protocol::bolt::{CODEC_HESSIAN, Protocol};
+use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::answer::ReplyTo;
 use rollcall_core::session::request::{Declared, Request};
 use rollcall_core::session::{self, Place, Session};
-use rollcall_core::tables::Seed;
-use rollcall_core::version::DatumVersion;
+use rollcall_core::support::tables::Seed;
 
 const NODE: NodeId = NodeId(1);
 const ME: Member = Member {

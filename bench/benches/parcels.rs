@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use rollcall_core::exchange::{ToData, ToSession, Token};
-use rollcall_core::names::{ConnectId, CoreId, DataInfoId, Incarnation, NodeId, RegisterId};
-use rollcall_core::parcel::{Content, Heard, Parcel, Told};
-use rollcall_core::publisher::{Holder, Order, Publisher};
-use rollcall_core::slots::{Counter, Epoch, Slot};
-use rollcall_core::version::DatumVersion;
+use rollcall_core::cluster::exchange::{ToData, ToSession, Token};
+use rollcall_core::cluster::peer_message::{Content, Heard, Parcel, Told};
+use rollcall_core::cluster::slots::{Counter, Epoch, Slot};
+use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, Incarnation, NodeId, RegisterId};
+use rollcall_core::model::publisher::{Holder, Order, Publisher};
+use rollcall_core::model::version::DatumVersion;
 
 const PUBLISHERS: u64 = 10_000;
 /// Published by each.

@@ -3,10 +3,10 @@
 use std::hint::black_box;
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use rollcall_core::link::Roles;
-use rollcall_core::names::{DataInfoId, Incarnation, NodeId};
-use rollcall_core::slots::assigner::{assign, found};
-use rollcall_core::slots::{Epoch, Node, NodeState, Row, SlotCount, Table};
+use rollcall_core::cluster::link::Roles;
+use rollcall_core::cluster::slots::assigner::{assign, found};
+use rollcall_core::cluster::slots::{Epoch, Node, NodeState, Row, SlotCount, Table};
+use rollcall_core::model::names::{DataInfoId, Incarnation, NodeId};
 
 /// Nodes that have a slot.
 const COPIES: usize = 3;

@@ -5,15 +5,15 @@
 use std::hint::black_box;
 
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use rollcall_core::bolt::{Head, Kind, Protocol, Shared, Status, decode};
-use rollcall_core::message::received_data::{self, Prefix, encode_body, write_prefix};
-use rollcall_core::message::{
+use rollcall_core::model::names::{DataInfoId, RegisterId, Scope};
+use rollcall_core::protocol::bolt::{Head, Kind, Protocol, Shared, Status, decode};
+use rollcall_core::protocol::sofa::received_data::{self, Prefix, encode_body, write_prefix};
+use rollcall_core::protocol::sofa::{
     BaseRegister, Boxes, ConfiguratorRegister, EventType, PublisherRegister, PushResult,
     ReceivedData, RegisterResponse, Request, SubscriberRegister, SyncConfigRequest,
     SyncConfigResponse, acknowledgement, configurator_register, publisher_register,
     received_config_data, register_response, result, subscriber_register, sync_config_request,
 };
-use rollcall_core::names::{DataInfoId, RegisterId, Scope};
 
 const DATA_ID: &str = "com.alipay.trade.facade.OrderQueryService:1.0@DEFAULT";
 const REGISTER_ID: &str = "6ed653d2-e57c-4947-a14d-f8d1319bf4d4";
@@ -116,7 +116,9 @@ fn frames(c: &mut Criterion) {
     );
     group.bench_function("acknowledgement", |b| {
         b.iter(|| match decode(black_box(&response)) {
-            Ok(rollcall_core::bolt::Decoded::Frame { frame, .. }) => Some(acknowledgement(&frame)),
+            Ok(rollcall_core::protocol::bolt::Decoded::Frame { frame, .. }) => {
+                Some(acknowledgement(&frame))
+            }
             _ => None,
         });
     });
@@ -201,7 +203,7 @@ fn answers(c: &mut Criterion) {
     group.bench_function("sync_config_response", |b| {
         b.iter(|| {
             out.clear();
-            rollcall_core::message::sync_config_response::write_success(
+            rollcall_core::protocol::sofa::sync_config_response::write_success(
                 &mut out,
                 black_box(["DefaultDataCenter"]).into_iter(),
             );
@@ -214,7 +216,7 @@ fn answers(c: &mut Criterion) {
         b.iter(|| RegisterResponse::decode(black_box(&response)).is_ok())
     });
     let sync = written(|out| {
-        rollcall_core::message::sync_config_response::write_success(
+        rollcall_core::protocol::sofa::sync_config_response::write_success(
             out,
             ["DefaultDataCenter"].into_iter(),
         )

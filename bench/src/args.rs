@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use clap::{Args as Group, Parser, Subcommand};
 
-use crate::publish;
-use crate::target::Kind;
+use crate::harness::target::Kind;
+use crate::scenarios::publish;
 
 /// Loads a registry and reports what it takes.
 #[derive(Debug, Parser)]

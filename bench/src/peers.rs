@@ -15,7 +15,7 @@ mod zookeeper;
 
 use std::io::{self, ErrorKind};
 
-use crate::target::Kind;
+use crate::harness::target::Kind;
 
 /// The connection of the publisher; subscribers have those from 1.
 pub(crate) const PUBLISHER: usize = 0;

@@ -19,16 +19,16 @@ use std::collections::btree_map::Entry;
 use std::fmt;
 use std::time::Duration;
 
-use crate::access::Signer;
-use crate::bolt::{Frame, Head, Kind, Protocol, Status, write_heartbeat_ack};
+use crate::auth::Signer;
 use crate::limits;
 use crate::machine::{Instant, Now};
-use crate::message::{
+use crate::model::names::{DataInfoId, Name, Scope};
+use crate::model::version::DatumVersion;
+use crate::protocol::bolt::{Frame, Head, Kind, Protocol, Status, write_heartbeat_ack};
+use crate::protocol::sofa::{
     Boxes, MessageError, PushResult, ReceivedConfigData, ReceivedData, RegisterResponse,
     received_config_data, received_data, register_response, result,
 };
-use crate::names::{DataInfoId, Name, Scope};
-use crate::version::DatumVersion;
 
 pub use line::Silent;
 pub use list::{Change, List, Lists, Provider};

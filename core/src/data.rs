@@ -5,57 +5,45 @@
 //!
 //! Notices and answers tell only what the journal has written; while a write is under way, changes gather for the next.
 
-mod awaiting;
-mod backlog;
 mod claims;
-mod cluster;
-mod copied;
 pub mod datum;
 mod datums;
-mod digests;
-mod emptied;
-mod former_lives;
-mod graces;
 pub mod journal;
-mod keepers;
 mod lately;
-mod ownership;
-mod protection;
 mod questions;
-mod returning;
+mod replication;
+mod retention;
 mod room;
-mod streams;
-mod takeover;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::budget::Budget;
-use crate::clients::Clients;
-use crate::declare::Declare;
-use crate::exchange::{Denial, Removal, ToData, ToSession, Token};
+use crate::cluster::exchange::{Denial, Removal, ToData, ToSession, Token};
+use crate::cluster::peer_message::Parcel;
+use crate::cluster::resync::Declare;
+use crate::cluster::slots::{Slot, Table};
 use crate::limits;
 use crate::machine::{Instant, Machine, Now};
-use crate::memory::Stock;
-use crate::names::{DataInfoId, Member, NodeId, RegisterId};
-use crate::parcel::Parcel;
-use crate::publisher::{Order, Publisher};
-use crate::slots::{Slot, Table};
+use crate::model::clients::Clients;
+use crate::model::memory::Stock;
+use crate::model::names::{DataInfoId, Member, NodeId, RegisterId};
+use crate::model::publisher::{Order, Publisher};
+use crate::model::tombstones::Tombstones;
+use crate::model::version::{DatumVersion, VersionClock};
 use crate::stats::Stats;
-use crate::tables::Seed;
-use crate::tombstones::Tombstones;
-use crate::version::{DatumVersion, VersionClock};
+use crate::support::budget::Budget;
+use crate::support::tables::Seed;
 
-use awaiting::Awaiting;
-use cluster::Cluster;
-pub use cluster::{OwnerReport, Place};
 use datum::{Datum, Shift};
 use datums::DatumStore;
-use emptied::Emptied;
 use journal::{Failure, Journal, Lane, Operation};
 use lately::Lately;
-use ownership::Said;
+use replication::cluster::Cluster;
+pub use replication::cluster::{OwnerReport, Place};
+use replication::ownership::Said;
+use retention::awaiting::Awaiting;
+use retention::emptied::Emptied;
 use room::Room;
 
 /// What can happen to an owner shard.

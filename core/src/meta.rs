@@ -5,6 +5,7 @@
 //! the seam to whatever orders it ([`consensus`]).
 
 pub mod balance;
+pub mod centers;
 pub mod cluster;
 pub mod consensus;
 mod difference;
@@ -25,8 +26,8 @@ use serde::{Deserialize, Serialize};
 pub use difference::Difference;
 pub use state::MetaState;
 
-use crate::clients::Clients;
-use crate::names::{DataInfoId, Name};
+use crate::model::clients::Clients;
+use crate::model::names::{DataInfoId, Name};
 
 /// One change of the operators' data. Whatever depends on the clock comes inside.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,9 +11,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::clients::Clients;
-use crate::names::{CoreId, DataInfoId, Name, RegisterId, Scope};
-use crate::publisher::Publisher;
+use crate::model::clients::Clients;
+use crate::model::names::{CoreId, DataInfoId, Name, RegisterId, Scope};
+use crate::model::publisher::Publisher;
 use crate::session::pushes::TopicKey;
 use crate::stats::Stats;
 

@@ -35,21 +35,23 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::budget::Budget;
-use crate::clients::Clients;
-use crate::declare::Declare;
-use crate::exchange::{ToData, ToSession};
+use crate::cluster::exchange::{ToData, ToSession};
+use crate::cluster::peer_message::Parcel;
+use crate::cluster::resync::Declare;
+use crate::cluster::slots::{Slot, Table};
 use crate::limits;
 use crate::machine::{Instant, Machine, Now};
 use crate::meta::{MetaCommand, MetaState};
-use crate::nacos::Worlds;
-use crate::names::{ConnectId, CoreId, DEFAULT_DATA_CENTER, DataInfoId, Name, NodeId, Scope};
-use crate::parcel::Parcel;
+use crate::model::clients::Clients;
+use crate::model::names::{
+    ConnectId, CoreId, DEFAULT_DATA_CENTER, DataInfoId, Name, NodeId, Scope,
+};
+use crate::model::version::DatumVersion;
+use crate::protocol::nacos::Worlds;
 use crate::query::Order;
-use crate::slots::{Slot, Table};
 use crate::stats::Stats;
-use crate::tables::Seed;
-use crate::version::DatumVersion;
+use crate::support::budget::Budget;
+use crate::support::tables::Seed;
 
 use answer::{Answer, Kind, ReplyTo};
 use centers::Centers;

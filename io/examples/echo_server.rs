@@ -6,7 +6,7 @@ use std::env;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use rollcall_core::names::{ConnectId, CoreId};
+use rollcall_core::model::names::{ConnectId, CoreId};
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::{
     Bell, Ringer, Seat, available_cpus, plan_cores, prepare_process, run_control, start_core,

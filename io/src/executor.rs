@@ -14,11 +14,11 @@ use std::panic;
 use std::sync::mpsc;
 use std::thread;
 
-use rollcall_core::names::CoreId;
+use rollcall_core::model::names::CoreId;
 
-pub use self::bell::{Bell, Ringer};
-pub use self::cpus::{Cpus, available_cpus};
-pub use self::mailbox::Mailbox;
+pub use bell::{Bell, Ringer};
+pub use cpus::{Cpus, available_cpus};
+pub use mailbox::Mailbox;
 
 use crate::{probe, sys};
 

@@ -30,17 +30,17 @@ use std::time::Duration;
 use rollcall_core::data::journal::{File, Lane, Operation};
 use rollcall_core::machine::Instant;
 
-pub use self::error::{DiskError, Trouble};
-pub use self::folder::{Folder, read_if_there, refuse_irregular, replace, set_aside};
-pub use self::lock::{DataDirectory, LockError};
+pub use error::{DiskError, Trouble};
+pub use folder::{Folder, read_if_there, refuse_irregular, replace, set_aside};
+pub use lock::{DataDirectory, LockError};
 
-use self::blocking::Work;
-use self::ring::FileRing;
-use self::steps::{Ended, Steps};
-use self::thread::FileThread;
 use crate::clock::Clock;
 use crate::executor::{Ringer, rt};
 use crate::runtime::Runtime;
+use blocking::Work;
+use ring::FileRing;
+use steps::{Ended, Steps};
+use thread::FileThread;
 
 /// A file that has grown so far grows on, and has room set aside in large pieces: page by page that takes as long as the writes.
 const ALLOCATED_FROM: u64 = 1 << 20;

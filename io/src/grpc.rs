@@ -15,12 +15,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use rollcall_core::bolt::Measured;
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
-use rollcall_core::nacos::Message;
-use rollcall_core::nacos::grpc::{self, Conversation, Fault, Heard, Out};
-use rollcall_core::names::{ConnectId, CoreId};
+use rollcall_core::model::names::{ConnectId, CoreId};
+use rollcall_core::protocol::bolt::Measured;
+use rollcall_core::protocol::grpc::{self, Conversation, Fault, Heard, Out};
+use rollcall_core::protocol::nacos::Message;
 use rollcall_core::session::pushes::Body;
 use rollcall_core::stats::Stats;
 

@@ -25,11 +25,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_core::cluster::link::{Meant, Peer, Purpose, Topic};
+use rollcall_core::cluster::peer_message::{Heard, Told, Unreadable};
 use rollcall_core::limits;
-use rollcall_core::link::{Meant, Peer, Purpose, Topic};
 use rollcall_core::machine::Instant;
-use rollcall_core::names::NodeId;
-use rollcall_core::parcel::{Heard, Told, Unreadable};
+use rollcall_core::model::names::NodeId;
 
 use crate::clock::{Clock, CoreClock};
 use crate::executor::rt;

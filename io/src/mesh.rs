@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering, fence};
 
 use rollcall_core::limits;
-use rollcall_core::names::CoreId;
+use rollcall_core::model::names::CoreId;
 use rtrb::{Consumer, Producer, RingBuffer};
 
 use crate::executor::Ringer;

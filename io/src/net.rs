@@ -29,27 +29,27 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 
 use rollcall_core::machine::{Instant, Now};
-use rollcall_core::names::{ConnectId, CoreId};
+use rollcall_core::model::names::{ConnectId, CoreId};
 use rollcall_core::stats::Stats;
 
-pub use self::admission::{Admission, AppPlace, Most, Place, Refusal, Whose};
-pub use self::outgoing::Outgoing;
-pub(crate) use self::ring::build_ring;
-pub use self::service::{EndedBy, Flow, FrameLen, Framing, Reason, Service};
-pub use self::settings::Settings;
-pub use self::transport::Trouble;
+pub use admission::{Admission, AppPlace, Most, Place, Refusal, Whose};
+pub use outgoing::Outgoing;
+pub(crate) use ring::build_ring;
+pub use service::{EndedBy, Flow, FrameLen, Framing, Reason, Service};
+pub use settings::Settings;
+pub use transport::Trouble;
 
-use self::accepting::Accepting;
-use self::connection::{Connection, Phase};
-use self::plain::PlainSockets;
-use self::pool::Pool;
-use self::ring::NetRing;
-use self::sending::Runway;
-use self::slots::{Deadline, Slots};
-use self::speech::Tls;
-use self::standstill::UntakenEnds;
-use self::transport::{Event, Key, Transport};
 use crate::executor::Ringer;
+use accepting::Accepting;
+use connection::{Connection, Phase};
+use plain::PlainSockets;
+use pool::Pool;
+use ring::NetRing;
+use sending::Runway;
+use slots::{Deadline, Slots};
+use speech::Tls;
+use standstill::UntakenEnds;
+use transport::{Event, Key, Transport};
 
 /// What a connection takes here, with its slot, its deadline and its place in the transport.
 const CONNECTION_BYTES: usize = size_of::<Connection>() + 64;

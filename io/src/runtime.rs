@@ -15,10 +15,10 @@ use std::panic::resume_unwind;
 
 use glommio::{LocalExecutorBuilder, Placement, PoolPlacement};
 
-pub(crate) use self::alarm::Alarm;
-pub(crate) use self::counter::Readable;
-pub(crate) use self::net::{TcpListener, TcpStream, UdpSocket};
-pub(crate) use self::task::{JoinHandle, Timer, spawn, spawn_blocking, yield_now, yield_to_io};
+pub(crate) use alarm::Alarm;
+pub(crate) use counter::Readable;
+pub(crate) use net::{TcpListener, TcpStream, UdpSocket};
+pub(crate) use task::{JoinHandle, Timer, spawn, spawn_blocking, yield_now, yield_to_io};
 
 use crate::locked_memory::{REGISTERED_BYTES, RingSizes};
 use crate::sys;

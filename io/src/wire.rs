@@ -8,8 +8,8 @@ use std::os::fd::AsFd;
 use rustls::Connection;
 use socket2::SockRef;
 
+use rollcall_core::cluster::link::{Frame, Identity, Kind, Reason, TlsFault};
 use rollcall_core::limits;
-use rollcall_core::link::{Frame, Identity, Kind, Reason, TlsFault};
 
 use crate::runtime::TcpStream;
 use crate::stream::{self, shut_down};

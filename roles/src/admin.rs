@@ -3,34 +3,17 @@
 //! Every role has a port and a table of paths of its own, as in SOFARegistry. Nothing of the registry lives here: the
 //! handlers ask the cores through `Node` and add up.
 
-pub(crate) mod access;
-mod audit;
-mod backup;
-mod busiest;
-mod centers;
-mod clients;
-mod cluster;
-mod data;
-pub(crate) mod digests;
-mod discovery;
+pub(crate) mod api;
+pub(crate) mod auth;
+pub(crate) mod console;
 mod endpoint;
 mod gather;
-mod guesses;
-mod health;
-mod json;
-mod keys;
-mod links;
-mod load;
-mod meta;
-mod nacos;
+pub mod metrics;
 mod node;
 pub(crate) mod params;
 pub(crate) mod reply;
 mod routes;
-mod services;
-mod session;
-mod signing;
-mod voters;
+pub(crate) mod survey;
 
 #[cfg(test)]
 pub(crate) mod fake;
@@ -45,42 +28,42 @@ use std::time::Instant;
 use std::{fmt, io};
 
 use hyper::{HeaderMap, Method};
-use rollcall_core::access::{Key, Power};
-use rollcall_core::centers::Center;
-use rollcall_core::names::DataInfoId;
+use rollcall_core::auth::{Key, Power};
+use rollcall_core::meta::centers::Center;
+use rollcall_core::model::names::DataInfoId;
 use rollcall_io::http::{
     Admitted, HttpLimits, HttpListener, HttpServer, Passage, Request, RequestHead, Response,
     Service, Urgency,
 };
 
-pub use access::Access;
-pub use digests::Digest;
+pub use api::digests::Digest;
+pub use auth::access::Access;
 pub use node::{
     Advertise, ClusterFacts, Departure, Facts, Leaving, Node, NodeEntry, NotProposed, Pending,
     Phase, Proposed, RaftFacts, Roles, SlotFacts, Unanswered, Welcome, WholeAnswer,
 };
 
-pub(crate) use busiest::{Busiest, Busy, followed_here, here as busiest_here};
-pub(crate) use centers::configure as configure_center;
-pub(crate) use data::find as find_datum;
+pub(crate) use api::busiest::{Busiest, Busy, followed_here, here as busiest_here};
+pub(crate) use api::centers::configure as configure_center;
+pub(crate) use api::data::find as find_datum;
+pub(crate) use api::json::canonical;
+pub(crate) use api::load::Load;
+pub(crate) use api::services::{named as services_named, names as service_names};
 pub(crate) use gather::{counts, deadline, for_each, stats};
-pub(crate) use json::canonical;
-pub(crate) use load::Load;
 pub(crate) use node::label;
 pub(crate) use routes::is_for_operators;
-pub(crate) use services::{named as services_named, names as service_names};
 
-use access::Right;
-use audit::Audit;
+use auth::access::Right;
+use auth::audit::Audit;
+use auth::sign_in::Tickets;
+use auth::throttle::Guesses;
+use console::Chronicle;
 use endpoint::{Change, Endpoint};
-use guesses::Guesses;
 use params::Params;
 use reply::Problem;
 use routes::Found;
-use signing::Tickets;
 
-use crate::console::{self, Chronicle};
-use crate::nacos::is_plain;
+use crate::session::nacos::is_plain;
 
 /// Which server of SOFARegistry a port stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -115,7 +98,7 @@ pub struct Admin {
     audit: Audit,
     tickets: Tickets,
     chronicle: Rc<RefCell<Chronicle>>,
-    warnings: Rc<discovery::Warnings>,
+    warnings: Rc<api::discovery::Warnings>,
     answered: RefCell<Answered>,
 }
 
@@ -146,7 +129,8 @@ impl Admin {
             role,
             to_clients: to_clients.clone(),
         };
-        let limits = HttpLimits::default().with_connections(crate::host::http_connections());
+        let limits =
+            HttpLimits::default().with_connections(crate::runtime::host::http_connections());
         let server = HttpServer::start(listeners, limits, door.clone())?;
         if let Some(to_clients) = to_clients {
             // Whoever has asked for services may ask for something else then.
@@ -169,7 +153,7 @@ impl Admin {
         let found = routes::find(role, &head.method, head.uri.path())?;
         let route = found.route;
         let urgency = route.urgency;
-        let shown = access::bearer(&head.headers).filter(|_| urgency != Urgency::Vital);
+        let shown = auth::access::bearer(&head.headers).filter(|_| urgency != Urgency::Vital);
         let now = Instant::now();
         if let Some(wait) = shown.and_then(|_| self.guesses.borrow().wait(peer.ip(), now)) {
             return Err(Problem::TooOften { wait });
@@ -216,7 +200,7 @@ impl Admin {
         };
         let audited = route
             .changes()
-            .then(|| audit::Entry::of(role, right, &asked));
+            .then(|| auth::audit::Entry::of(role, right, &asked));
         let outcome = match route.endpoint.needs_cores()
             && self.node.facts().phase == Phase::Starting
         {
@@ -249,64 +233,68 @@ impl Admin {
     ) -> Result<Response, Problem> {
         let node = &self.node;
         match endpoint {
-            Endpoint::Health(role) => Ok(health::check(role, &node.facts())),
-            Endpoint::Alive => Ok(health::alive()),
-            Endpoint::Ready(role) => Ok(health::ready(role, &node.facts())),
-            Endpoint::Version => Ok(health::version()),
+            Endpoint::Health(role) => Ok(api::health::check(role, &node.facts())),
+            Endpoint::Alive => Ok(api::health::alive()),
+            Endpoint::Ready(role) => Ok(api::health::ready(role, &node.facts())),
+            Endpoint::Version => Ok(api::health::version()),
             Endpoint::Metrics => self.metrics().await,
-            Endpoint::Links => Ok(links::list(&node.facts())),
-            Endpoint::Cluster => Ok(cluster::show(&**node).await),
-            Endpoint::Slot => cluster::slot(&**node, &asked),
-            Endpoint::Load => load::show(&**node, &asked).await,
-            Endpoint::Busiest => Ok(busiest::show(&**node, &asked).await),
-            Endpoint::Backup => Ok(backup::show(&**node)),
-            Endpoint::Centers => Ok(centers::list(&**node)),
-            Endpoint::Keys => Ok(keys::list(&**node)),
+            Endpoint::Links => Ok(api::links::list(&node.facts())),
+            Endpoint::Cluster => Ok(api::cluster::show(&**node).await),
+            Endpoint::Slot => api::cluster::slot(&**node, &asked),
+            Endpoint::Load => api::load::show(&**node, &asked).await,
+            Endpoint::Busiest => Ok(api::busiest::show(&**node, &asked).await),
+            Endpoint::Backup => Ok(api::backup::show(&**node)),
+            Endpoint::Centers => Ok(api::centers::list(&**node)),
+            Endpoint::Keys => Ok(api::keys::list(&**node)),
             Endpoint::Root => Ok(console::redirect(console::ROOT)),
             Endpoint::Console(page) => console::answer(&self.visit(&asked), page).await,
             Endpoint::SignIn => self.sign_in(role, &asked),
-            Endpoint::SignOut => signing::sign_out(&asked),
+            Endpoint::SignOut => auth::sign_in::sign_out(&asked),
 
-            Endpoint::Servers => discovery::servers(&**node, &asked),
-            Endpoint::ServersJson => discovery::servers_json(&**node, &asked),
-            Endpoint::ServersWithWeight => discovery::servers_with_weight(&**node, &asked).await,
-            Endpoint::ServersOfDataCenter => discovery::servers_of_data_center(&**node, &asked),
-            Endpoint::ServersAlive => Ok(discovery::alive(&asked)),
-            Endpoint::ConnectionNumber => discovery::connection_number(&**node).await,
+            Endpoint::Servers => api::discovery::servers(&**node, &asked),
+            Endpoint::ServersJson => api::discovery::servers_json(&**node, &asked),
+            Endpoint::ServersWithWeight => {
+                api::discovery::servers_with_weight(&**node, &asked).await
+            }
+            Endpoint::ServersOfDataCenter => {
+                api::discovery::servers_of_data_center(&**node, &asked)
+            }
+            Endpoint::ServersAlive => Ok(api::discovery::alive(&asked)),
+            Endpoint::ConnectionNumber => api::discovery::connection_number(&**node).await,
 
-            Endpoint::RegistrationsById => session::by_data_info_id(node, &asked).await,
-            Endpoint::RegistrationsByConnection => session::by_connection(node, &asked).await,
-            Endpoint::SessionCount => session::count(&**node, &asked).await,
-            Endpoint::SessionPushSwitch => Ok(session::push_switch(&**node)),
-            Endpoint::SessionIds => session::data_info_ids(node).await,
-            Endpoint::SessionIdsChecksum => session::data_info_ids_checksum(&**node).await,
-            Endpoint::SessionIdsByCount => session::data_info_ids_by_count(node, &asked).await,
-            Endpoint::SessionPublishers => session::publishers_of(node, &asked).await,
-            Endpoint::SessionServerList => session::server_list(&**node, &asked),
-            Endpoint::Nacos(view) => nacos::show(node, &asked, view).await,
-            Endpoint::Connections => session::connections(node).await,
-            Endpoint::ConnectionDetails => session::connection_details(node, &asked).await,
+            Endpoint::RegistrationsById => api::session::by_data_info_id(node, &asked).await,
+            Endpoint::RegistrationsByConnection => api::session::by_connection(node, &asked).await,
+            Endpoint::SessionCount => api::session::count(&**node, &asked).await,
+            Endpoint::SessionPushSwitch => Ok(api::session::push_switch(&**node)),
+            Endpoint::SessionIds => api::session::data_info_ids(node).await,
+            Endpoint::SessionIdsChecksum => api::session::data_info_ids_checksum(&**node).await,
+            Endpoint::SessionIdsByCount => api::session::data_info_ids_by_count(node, &asked).await,
+            Endpoint::SessionPublishers => api::session::publishers_of(node, &asked).await,
+            Endpoint::SessionServerList => api::session::server_list(&**node, &asked),
+            Endpoint::Nacos(view) => api::nacos::show(node, &asked, view).await,
+            Endpoint::Connections => api::session::connections(node).await,
+            Endpoint::ConnectionDetails => api::session::connection_details(node, &asked).await,
 
             Endpoint::Change(change) => self.change(change, &asked).await,
-            Endpoint::ClientsOffQuery => Ok(clients::query(&**node)),
-            Endpoint::ClientsOffOfZone => Ok(clients::query_zone(&**node, &asked)),
+            Endpoint::ClientsOffQuery => Ok(api::clients::query(&**node)),
+            Endpoint::ClientsOffOfZone => Ok(api::clients::query_zone(&**node, &asked)),
 
-            Endpoint::Datum => data::datum(node, &asked).await,
-            Endpoint::StoredByConnection => data::by_connection(node, &asked).await,
-            Endpoint::DatumCount => data::count(&**node, &asked).await,
-            Endpoint::DatumSizes => data::sizes(&**node).await,
-            Endpoint::DatumSummary => data::summary(node).await,
-            Endpoint::DatumIds => data::data_info_ids(node).await,
-            Endpoint::DataServerList => data::server_list(&**node, &asked),
+            Endpoint::Datum => api::data::datum(node, &asked).await,
+            Endpoint::StoredByConnection => api::data::by_connection(node, &asked).await,
+            Endpoint::DatumCount => api::data::count(&**node, &asked).await,
+            Endpoint::DatumSizes => api::data::sizes(&**node).await,
+            Endpoint::DatumSummary => api::data::summary(node).await,
+            Endpoint::DatumIds => api::data::data_info_ids(node).await,
+            Endpoint::DataServerList => api::data::server_list(&**node, &asked),
 
-            Endpoint::Nodes => meta::nodes(&**node, &asked),
-            Endpoint::Peers => Ok(voters::peers(&**node, &asked)),
-            Endpoint::MetaPushSwitch => Ok(meta::push_switch(&**node)),
-            Endpoint::RenewSwitches => Ok(meta::renew_switches(&**node)),
-            Endpoint::DecisionMode => meta::decision_mode(&asked),
-            Endpoint::Provided => meta::provided(&**node, &asked),
-            Endpoint::DataCenter => Ok(meta::data_center(&**node)),
-            Endpoint::ShutdownQuery => Ok(meta::shutdown_query(&**node)),
+            Endpoint::Nodes => api::meta::nodes(&**node, &asked),
+            Endpoint::Peers => Ok(api::voters::peers(&**node, &asked)),
+            Endpoint::MetaPushSwitch => Ok(api::meta::push_switch(&**node)),
+            Endpoint::RenewSwitches => Ok(api::meta::renew_switches(&**node)),
+            Endpoint::DecisionMode => api::meta::decision_mode(&asked),
+            Endpoint::Provided => api::meta::provided(&**node, &asked),
+            Endpoint::DataCenter => Ok(api::meta::data_center(&**node)),
+            Endpoint::ShutdownQuery => Ok(api::meta::shutdown_query(&**node)),
         }
     }
 
@@ -314,29 +302,29 @@ impl Admin {
     async fn change(&self, change: Change, asked: &Asked) -> Result<Response, Problem> {
         let node = &*self.node;
         match change {
-            Change::Connections(turn) => clients::connections(node, asked, turn).await,
-            Change::ClientsHere(turn) => clients::here(node, asked, turn).await,
-            Change::Clients(turn) => clients::lasting(node, asked, turn).await,
-            Change::ClientsVersioned(turn) => clients::versioned(node, asked, turn).await,
-            Change::ClientsOffBySide => clients::lasting_by_side(node, asked).await,
-            Change::Turn(switches, on) => meta::turn(node, switches, on).await,
-            Change::Node(state) => cluster::set_state(node, asked, state).await,
-            Change::RunMeta(runs) => voters::change(node, asked, runs).await,
-            Change::BeginAnew => Ok(voters::begin_anew(node).await),
-            Change::SetPeers => voters::change_peers(node, asked).await,
-            Change::ResetPeers => voters::reset_peers(node, asked).await,
-            Change::RemovePeers => voters::remove_peers(node, asked).await,
-            Change::Copies => cluster::set_copies(node, asked).await,
-            Change::AddKey => keys::add(node, asked, &self.access).await,
-            Change::RemoveKey => keys::remove(node, asked).await,
-            Change::AddCenter => centers::add(node, asked).await,
-            Change::RemoveCenter => centers::remove(node, asked).await,
-            Change::PutBack => backup::put_back(node, asked).await,
-            Change::Blacklist => meta::blacklist(node, asked).await,
-            Change::Put => meta::put(node, asked).await,
-            Change::Remove => meta::remove(node, asked).await,
-            Change::Shutdown => meta::shutdown(node, asked).await,
-            Change::SendAway(which) => nacos::send_away(node, asked, which).await,
+            Change::Connections(turn) => api::clients::connections(node, asked, turn).await,
+            Change::ClientsHere(turn) => api::clients::here(node, asked, turn).await,
+            Change::Clients(turn) => api::clients::lasting(node, asked, turn).await,
+            Change::ClientsVersioned(turn) => api::clients::versioned(node, asked, turn).await,
+            Change::ClientsOffBySide => api::clients::lasting_by_side(node, asked).await,
+            Change::Turn(switches, on) => api::meta::turn(node, switches, on).await,
+            Change::Node(state) => api::cluster::set_state(node, asked, state).await,
+            Change::RunMeta(runs) => api::voters::change(node, asked, runs).await,
+            Change::BeginAnew => Ok(api::voters::begin_anew(node).await),
+            Change::SetPeers => api::voters::change_peers(node, asked).await,
+            Change::ResetPeers => api::voters::reset_peers(node, asked).await,
+            Change::RemovePeers => api::voters::remove_peers(node, asked).await,
+            Change::Copies => api::cluster::set_copies(node, asked).await,
+            Change::AddKey => api::keys::add(node, asked, &self.access).await,
+            Change::RemoveKey => api::keys::remove(node, asked).await,
+            Change::AddCenter => api::centers::add(node, asked).await,
+            Change::RemoveCenter => api::centers::remove(node, asked).await,
+            Change::PutBack => api::backup::put_back(node, asked).await,
+            Change::Blacklist => api::meta::blacklist(node, asked).await,
+            Change::Put => api::meta::put(node, asked).await,
+            Change::Remove => api::meta::remove(node, asked).await,
+            Change::Shutdown => api::meta::shutdown(node, asked).await,
+            Change::SendAway(which) => api::nacos::send_away(node, asked, which).await,
         }
     }
 
@@ -348,14 +336,14 @@ impl Admin {
             Phase::Serving | Phase::Draining => gather::stats(&*self.node).await?,
         };
         let stopped = self.node.meta().is_push_stopped();
-        let text = crate::metrics::exposition(
+        let text = crate::admin::metrics::exposition(
             &stats,
             &facts,
             self.node.cluster().as_ref(),
             stopped,
             &self.answered.borrow(),
         );
-        Ok(reply::typed(crate::metrics::CONTENT_TYPE, text))
+        Ok(reply::typed(crate::admin::metrics::CONTENT_TYPE, text))
     }
 }
 
@@ -425,7 +413,7 @@ struct Asked {
     /// What whoever asks may do.
     power: Power,
     params: Params,
-    warnings: Rc<discovery::Warnings>,
+    warnings: Rc<api::discovery::Warnings>,
 }
 
 impl Asked {
@@ -437,7 +425,7 @@ impl Asked {
     fn may_set(&self, id: &DataInfoId) -> Result<(), Problem> {
         let is_reserved = Key::is_stored_as(id) || Center::is_stored_as(id);
         match is_reserved && self.power < Power::Administer {
-            true => Err(access::lacking(Power::Administer)),
+            true => Err(auth::access::lacking(Power::Administer)),
             false => Ok(()),
         }
     }

@@ -5,16 +5,18 @@ use std::io::{ErrorKind, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use rollcall::args::{
+use rollcall::cli::args::{
     AccessOrder, CenterOrder, ClientOrder, Command, DoorArgs, Flags, LowArgs, MetaOrder, Moves,
     ServiceArgs, TlsOrder, manual,
 };
-use rollcall::certificates::{Folder, Holder};
+use rollcall::cli::certificates::{Folder, Holder};
+use rollcall::cli::error::{Error, Exit};
+use rollcall::cli::status::StatusError;
+use rollcall::cli::{completion, demo, journal, status, top};
 use rollcall::config::Config;
-use rollcall::door::Door;
-use rollcall::error::{Error, Exit};
-use rollcall::status::StatusError;
-use rollcall::{completion, demo, host, journal, log, node, status, top};
+use rollcall::node;
+use rollcall::runtime::admin_client::Door;
+use rollcall::runtime::{host, log};
 use rollcall_io::allocator::SmallPages;
 use tikv_jemallocator::Jemalloc;
 

@@ -1,6 +1,10 @@
 //! A node: all its ports are bound, then its cores start, then it answers; a signal ends it in order.
 
+pub(crate) mod control;
 mod cores;
+pub(crate) mod membership;
+pub(crate) mod ports;
+pub(crate) mod worker;
 
 use std::fmt;
 use std::net::{SocketAddr, TcpListener};
@@ -9,15 +13,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::budget::Budget;
+use rollcall_core::cluster::link::Secret;
 use rollcall_core::data::journal::Durability;
 use rollcall_core::limits;
-use rollcall_core::link::Secret;
 use rollcall_core::meta::MetaState;
-use rollcall_core::nacos::Worlds;
-use rollcall_core::names::{Member, Name, NodeId};
+use rollcall_core::model::names::{Member, Name, NodeId};
+use rollcall_core::protocol::nacos::Worlds;
 use rollcall_core::session::{Place, Rules};
-use rollcall_core::tables::Seed;
+use rollcall_core::support::budget::Budget;
+use rollcall_core::support::tables::Seed;
 use rollcall_io::executor::{self, Bell, Ringer, RunningCore, Seat, rt};
 use rollcall_io::file::DataDirectory;
 use rollcall_io::host::{memory_bytes, random};
@@ -28,29 +32,29 @@ use rollcall_io::net::{Admission, Most, Settings, TransportKind};
 use rollcall_io::signal;
 use rollcall_io::tls::{LinkTls, PortTls, Trust};
 
-use self::cores::{Gates, start_cores};
+use crate::admin::console;
 use crate::admin::{self, Access, Admin, Role};
-use crate::cancelling::MayCancel;
-use crate::clock;
-use crate::cluster::Cluster;
+use crate::cli::error::Exit;
 use crate::config::{Config, Cores, Journal};
-use crate::connections::ConnectionLog;
-use crate::console;
-use crate::control::{self, Control};
-use crate::dns;
-use crate::error::Exit;
-use crate::host;
-use crate::keys;
-use crate::lanes::Message;
-use crate::nacos;
-use crate::operators::Operators;
-use crate::ports::Ports;
-use crate::recovery::{Journals, RecoveryError};
-use crate::session::Roles;
-use crate::setup::Setup;
-use crate::shares::Shares;
-use crate::systemd;
-use crate::tls::Tls;
+use crate::data::clock;
+use crate::data::recovery::{Journals, RecoveryError};
+use crate::meta::store::Operators;
+use crate::node::control::Control;
+use crate::node::membership::Cluster;
+use crate::node::ports::Ports;
+use crate::node::worker::setup::Setup;
+use crate::runtime::host;
+use crate::runtime::keys;
+use crate::runtime::memory_shares::Shares;
+use crate::runtime::messages::Message;
+use crate::runtime::systemd;
+use crate::runtime::tls::Tls;
+use crate::session::bolt::Roles;
+use crate::session::bolt::cancel::MayCancel;
+use crate::session::connections::ConnectionLog;
+use crate::session::dns;
+use crate::session::nacos;
+use cores::{Gates, start_cores};
 
 /// How long open HTTP requests may take once the node has ended.
 const HTTP_PATIENCE: Duration = Duration::from_millis(500);

@@ -10,10 +10,10 @@ use std::time::Duration;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair, date_time_ymd};
-use rollcall_core::link::{
+use rollcall_core::cluster::link::{
     Advertised, Handshake, Hello, Identity, Meant, Protocols, Purpose, Roles,
 };
-use rollcall_core::names::NodeId;
+use rollcall_core::model::names::NodeId;
 use rollcall_tests::frame::Frame;
 use rollcall_tests::program::{free_port, signal};
 use rollcall_tests::{Certificates, Options, Rollcall};

@@ -5,16 +5,16 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use rollcall_core::cluster::slots;
 use rollcall_core::data::journal::File;
 use rollcall_core::data::journal::manifest::{Current, Manifest};
 use rollcall_core::data::journal::record::Entry;
 use rollcall_core::data::journal::segment::{Header, SegmentWriter};
-use rollcall_core::names::{
+use rollcall_core::model::names::{
     DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DEFAULT_ZONE, DataInfoId, RegisterId,
 };
-use rollcall_core::publisher::{Holder, Order, Publisher};
-use rollcall_core::slots;
-use rollcall_core::version::DatumVersion;
+use rollcall_core::model::publisher::{Holder, Order, Publisher};
+use rollcall_core::model::version::DatumVersion;
 
 /// The version that the clock gives when it is so much later.
 pub fn by_clock(later_ms: u64) -> DatumVersion {

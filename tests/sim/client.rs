@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use rollcall_core::machine::Instant;
-use rollcall_core::message::Boxes;
-use rollcall_core::names::{DataInfoId, RegisterId, Scope};
+use rollcall_core::model::names::{DataInfoId, RegisterId, Scope};
+use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::request::{Declared, Request};
 
 use crate::world::ConnectionKey;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, Outcome};
 use rollcall_core::meta::consensus::{Consensus, Leadership, NotCommitted, Place, Proposal, Told};
-use rollcall_core::names::{DataInfoId, NodeId};
+use rollcall_core::model::names::{DataInfoId, NodeId};
 
 use crate::model_log::{ModelConsensus, ModelLog};
 use crate::random::Random;

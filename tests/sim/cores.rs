@@ -3,18 +3,18 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use rollcall_core::cluster::link::Roles;
+use rollcall_core::cluster::slots::assigner::found;
+use rollcall_core::cluster::slots::{self, Node, NodeState, SlotCount};
 use rollcall_core::data::Data;
 use rollcall_core::data::journal::Journal;
 use rollcall_core::limits;
-use rollcall_core::link::Roles;
 use rollcall_core::machine::Instant;
-use rollcall_core::names::{Incarnation, Member, NodeId};
+use rollcall_core::model::names::{Incarnation, Member, NodeId};
+use rollcall_core::model::version::DatumVersion;
 use rollcall_core::session::lane::Lane;
 use rollcall_core::session::{Place, Session};
-use rollcall_core::slots::assigner::found;
-use rollcall_core::slots::{self, Node, NodeState, SlotCount};
-use rollcall_core::tables::Seed;
-use rollcall_core::version::DatumVersion;
+use rollcall_core::support::tables::Seed;
 
 use crate::disk::{Disk, Done};
 use crate::world::Size;

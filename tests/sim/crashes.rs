@@ -7,9 +7,9 @@ use std::time::Duration;
 use rollcall_core::data::Data;
 use rollcall_core::data::journal::{Durability, Journal, Life};
 use rollcall_core::limits;
+use rollcall_core::model::version::DatumVersion;
 use rollcall_core::session::EndedBy;
-use rollcall_core::tables::Seed;
-use rollcall_core::version::DatumVersion;
+use rollcall_core::support::tables::Seed;
 
 use crate::cores::Core;
 use crate::disk::Fate;

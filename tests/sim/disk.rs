@@ -9,8 +9,8 @@ use rollcall_core::data::journal::replay::{Replay, Replayed};
 use rollcall_core::data::journal::segment::{Expected, Header, Scanned, Scanner, Tail};
 use rollcall_core::data::journal::{Failure, File, Former, Lane, Operation};
 use rollcall_core::machine::Instant;
-use rollcall_core::names::Interner;
-use rollcall_core::tables::Seed;
+use rollcall_core::model::names::Interner;
+use rollcall_core::support::tables::Seed;
 
 use crate::random::Random;
 

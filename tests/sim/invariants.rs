@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rollcall_core::data::datum::Datum;
 use rollcall_core::limits;
-use rollcall_core::names::Scope;
+use rollcall_core::model::names::Scope;
 use rollcall_core::session::EndedBy;
 
 use crate::client::{Client, Publishing, Subscribing, Zones};

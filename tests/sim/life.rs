@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rollcall_core::names::Scope;
+use rollcall_core::model::names::Scope;
 use rollcall_core::session::{EndedBy, Event};
-use rollcall_core::tables::Seed;
+use rollcall_core::support::tables::Seed;
 
 use crate::client::{Client, Publishing, Sending, Subscribing};
 use crate::invariants;

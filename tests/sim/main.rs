@@ -25,7 +25,7 @@ use owners::Omitted;
 use planted::Planted;
 use random::Random;
 use rollcall_core::data::journal::Durability;
-use rollcall_core::tables::Seed;
+use rollcall_core::support::tables::Seed;
 use steps::Setting;
 use world::Size;
 

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use rollcall_core::limits;
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, Outcome, next_generation};
 use rollcall_core::meta::consensus::{Consensus, Leadership, NotCommitted, Place, Proposal, Told};
-use rollcall_core::names::NodeId;
+use rollcall_core::model::names::NodeId;
 
 /// What became of a proposal, and up to where its node must have been told before it hears of it.
 type Answer = (Place, Proposal, Result<Outcome, NotCommitted>);

@@ -22,7 +22,7 @@ mod sockets;
 
 use std::time::Duration;
 
-use rollcall_core::tables::Seed;
+use rollcall_core::support::tables::Seed;
 
 use nodes::World;
 

@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_core::cluster::exchange::{Change, ToData, ToSession};
 use rollcall_core::data::journal::{self, Operation};
-use rollcall_core::exchange::{Change, ToData, ToSession};
 use rollcall_core::machine::Instant;
-use rollcall_core::names::{DataInfoId, Member, RegisterId};
-use rollcall_core::publisher::{Order, Publisher};
+use rollcall_core::model::names::{DataInfoId, Member, RegisterId};
+use rollcall_core::model::publisher::{Order, Publisher};
+use rollcall_core::model::version::DatumVersion;
 use rollcall_core::session::Event;
 use rollcall_core::session::lane::{Lane, ToHome};
-use rollcall_core::version::DatumVersion;
 
 use crate::disk::Done;
 use crate::world::{ConnectionKey, World};
@@ -255,7 +255,7 @@ impl World {
         let put = ToData::Put {
             data_info_id: data_info_id.clone(),
             publisher: with_order(former, order),
-            token: rollcall_core::exchange::Token(u64::MAX),
+            token: rollcall_core::cluster::exchange::Token(u64::MAX),
         };
         self.mischief.replays.push((at, session, owner, put));
     }

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use rollcall_core::bolt::{self, Decoded, Protocol};
 use rollcall_core::machine::Instant;
-use rollcall_core::message::ReceivedData;
+use rollcall_core::protocol::bolt::{self, Decoded, Protocol};
+use rollcall_core::protocol::sofa::ReceivedData;
 use rollcall_core::session::answer::{Answer, ReplyTo};
 use rollcall_core::session::request::Request;
 use rollcall_core::session::{self, EndedBy, Refusal};

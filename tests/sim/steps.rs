@@ -6,9 +6,9 @@ use std::time::Duration;
 use rollcall_core::data;
 use rollcall_core::data::journal::Durability;
 use rollcall_core::machine::{Instant, Machine};
-use rollcall_core::names::Scope;
+use rollcall_core::model::names::Scope;
 use rollcall_core::session::{self, EndedBy};
-use rollcall_core::tables::Seed;
+use rollcall_core::support::tables::Seed;
 
 use crate::crashes::{INTERVAL, Loss, SYNC_EVERY, Versions, is_all_there};
 use crate::disk::Fate;

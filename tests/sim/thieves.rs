@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use rollcall_core::names::{Owner, RegisterId};
+use rollcall_core::model::names::{Owner, RegisterId};
 use rollcall_core::session::Event;
 use rollcall_core::session::answer::ReplyTo;
 use rollcall_core::session::request::Request;

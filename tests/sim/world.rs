@@ -6,14 +6,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rollcall_core::cluster::exchange::ToData;
+use rollcall_core::cluster::slots;
 use rollcall_core::data;
 use rollcall_core::data::journal::{self, Durability, Operation};
-use rollcall_core::exchange::ToData;
 use rollcall_core::machine::{Instant, Machine, Now};
-use rollcall_core::names::{ConnectId, CoreId, DataInfoId, Member, NodeId};
+use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, Member, NodeId};
 use rollcall_core::session::{self, EndedBy};
-use rollcall_core::slots;
-use rollcall_core::tables::Seed;
+use rollcall_core::support::tables::Seed;
 
 use crate::client::Client;
 use crate::cores::{Core, table_of};

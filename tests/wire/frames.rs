@@ -1,6 +1,8 @@
 //! Bolt frames: every recording decodes to what its index says, and is written in the same bytes.
 
-use rollcall_core::bolt::{Decoded, Frame, FrameError, Head, Kind, Protocol, Shared, decode};
+use rollcall_core::protocol::bolt::{
+    Decoded, Frame, FrameError, Head, Kind, Protocol, Shared, decode,
+};
 use serde_json::Value as Json;
 
 use crate::golden::{Recording, cuts, recordings};

@@ -1,12 +1,12 @@
 //! Senders who mean harm: small bodies that would cost a careless reader all its memory, its stack, or minutes.
 
-use rollcall_core::bolt::{Decoded, FrameError, decode};
-use rollcall_core::hessian::{HessianError, Value};
+use rollcall_core::encoding::hessian::{HessianError, Value};
 use rollcall_core::limits::{
     BOXES_PER_PUBLISHER_MAX, FRAME_BYTES_MAX, HESSIAN_CLASSES_MAX, HESSIAN_DEPTH_MAX,
     HESSIAN_FIELDS_MAX, HESSIAN_VALUES_MAX, NAME_BYTES_MAX,
 };
-use rollcall_core::message::{
+use rollcall_core::protocol::bolt::{Decoded, FrameError, decode};
+use rollcall_core::protocol::sofa::{
     MessageError, PublisherRegister, ReceivedData, publisher_register, received_data,
 };
 

@@ -1,14 +1,14 @@
 //! Messages: recorded bodies are understood, answered in the same bytes as the Java library writes, and passed on intact.
 
-use rollcall_core::bolt::{Frame, Kind, Protocol};
-use rollcall_core::hessian::{Value, Writer};
-use rollcall_core::message::received_data::{Prefix, body_len, encode_body, write_prefix};
-use rollcall_core::message::{
+use rollcall_core::encoding::hessian::{Value, Writer};
+use rollcall_core::model::names::{DataInfoId, RegisterId, Scope};
+use rollcall_core::protocol::bolt::{Frame, Kind, Protocol};
+use rollcall_core::protocol::sofa::received_data::{Prefix, body_len, encode_body, write_prefix};
+use rollcall_core::protocol::sofa::{
     Acknowledgement, BaseRegister, Boxes, EventType, PublisherRegister, PushResult,
     ReceivedConfigData, ReceivedData, RegisterResponse, Request, SubscriberRegister,
     SyncConfigResponse, acknowledgement, multi_received_data,
 };
-use rollcall_core::names::{DataInfoId, RegisterId, Scope};
 use serde_json::Value as Json;
 
 use crate::allocation::measured;
@@ -290,12 +290,17 @@ fn a_push_to_one_more_subscriber_allocates_nothing() {
         local_zone: "z",
     };
     let ids = [RegisterId::new("1935ae4c-63bf-47d0-b359-6d4f97c00492")];
-    let shared = rollcall_core::bolt::Shared::of(b"a body");
+    let shared = rollcall_core::protocol::bolt::Shared::of(b"a body");
     let mut out = Vec::with_capacity(1 << 10);
 
     let ((), usage) = measured(|| {
-        let class = rollcall_core::message::received_data::CLASS;
-        let head = rollcall_core::bolt::Head::request(Protocol::V2 { crc: true }, 1, 4_000, class);
+        let class = rollcall_core::protocol::sofa::received_data::CLASS;
+        let head = rollcall_core::protocol::bolt::Head::request(
+            Protocol::V2 { crc: true },
+            1,
+            4_000,
+            class,
+        );
         let begun = head.begin(&mut out);
         write_prefix(&mut out, &prefix, ids.iter());
         assert!(matches!(

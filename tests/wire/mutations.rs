@@ -1,6 +1,6 @@
 //! The entry points of the fuzz targets over changed recordings: a small, fixed part of what fuzzing does for hours.
 
-use rollcall_core::link::{Frame, Handshake, Kind};
+use rollcall_core::cluster::link::{Frame, Handshake, Kind};
 
 use crate::entry_points::{
     bolt_frame, dns_question, grpc_frames, hessian_value, journal_segment, nacos_form,

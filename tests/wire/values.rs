@@ -1,6 +1,6 @@
 //! Hessian values: every recording decodes to what its index says, and is written in the same bytes as Java writes it.
 
-use rollcall_core::hessian::Value;
+use rollcall_core::encoding::hessian::Value;
 use serde_json::Value as Json;
 
 use crate::golden::{Recording, cuts, recordings, units};

@@ -2,14 +2,14 @@
 
 use std::io;
 
-use rollcall_core::bolt::{Frame, Kind as FrameKind};
-use rollcall_core::message::{Boxes, ReceivedData, received_data};
+use rollcall_core::protocol::bolt::{Frame, Kind as FrameKind};
+use rollcall_core::protocol::sofa::{Boxes, ReceivedData, received_data};
 
 use super::{Dialect, Heard, PUBLISHER};
-use crate::clients::first_frame;
-use crate::crowd::is_taken;
-use crate::target::Kind;
-use crate::wire::{self, Expected, Registration};
+use crate::harness::clients::first_frame;
+use crate::harness::crowd::is_taken;
+use crate::harness::target::Kind;
+use crate::harness::wire::{self, Expected, Registration};
 
 const DATA_ID: &str = "com.example.Fanout:1.0@DEFAULT";
 

@@ -11,9 +11,9 @@ use super::http2::{
     first_message, frame, message, preface,
 };
 use super::{Dialect, Heard, Newest, PUBLISHER, invalid};
-use crate::clients::Address;
-use crate::nacos::Speaks;
-use crate::target::Target;
+use crate::harness::clients::Address;
+use crate::harness::target::Target;
+use crate::scenarios::nacos::Speaks;
 
 const SERVICE: &str = "com.example.Fanout";
 const GROUP: &str = "DEFAULT_GROUP";

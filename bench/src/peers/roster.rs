@@ -7,8 +7,8 @@ use serde_json::json;
 
 use super::server::installed;
 use crate::args::{Args, Common, Scenario};
+use crate::harness::target::Kind;
 use crate::report::Report;
-use crate::target::Kind;
 
 /// The servers of a run.
 #[derive(Debug)]

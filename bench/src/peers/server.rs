@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
-use crate::clients::Address;
-use crate::interrupt;
-use crate::network::{self, Visit};
-use crate::target::Kind;
+use crate::harness::clients::Address;
+use crate::harness::interrupt;
+use crate::harness::network::{self, Visit};
+use crate::harness::target::Kind;
 
 /// How long a server may take until it serves: a Java virtual machine on a busy CPU takes most of it.
 const START_MAX: Duration = Duration::from_secs(120);

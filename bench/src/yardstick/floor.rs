@@ -4,13 +4,13 @@
 
 use std::rc::Rc;
 
-use rollcall_core::bolt::{Frame, Head, Kind, Protocol, write_heartbeat_ack};
 use rollcall_core::limits;
-use rollcall_core::message::{Boxes, PublisherRegister, publisher_register, received_data};
+use rollcall_core::protocol::bolt::{Frame, Head, Kind, Protocol, write_heartbeat_ack};
+use rollcall_core::protocol::sofa::{Boxes, PublisherRegister, publisher_register, received_data};
 
 use super::ring::{Answers, Broadcast};
 use super::toy;
-use crate::wire;
+use crate::harness::wire;
 
 /// The fan-out without a registry.
 #[derive(Debug, Default)]

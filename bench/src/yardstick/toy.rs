@@ -1,7 +1,7 @@
 //! Decodes the frame of a registration and answers it with success: what answering costs without a registry behind it.
 
-use rollcall_core::bolt::{Frame, Head, Kind, Status, write_heartbeat_ack};
-use rollcall_core::message::{
+use rollcall_core::protocol::bolt::{Frame, Head, Kind, Status, write_heartbeat_ack};
+use rollcall_core::protocol::sofa::{
     BaseRegister, PublisherRegister, RegisterResponse, SubscriberRegister, publisher_register,
     register_response,
 };

@@ -7,9 +7,9 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
-use crate::message::Boxes;
-use crate::names::Name;
-use crate::version::DatumVersion;
+use crate::model::names::Name;
+use crate::model::version::DatumVersion;
+use crate::protocol::sofa::Boxes;
 
 /// One provider of a service: a published string, usually an address such as `10.0.0.7:12200?weight=50`.
 ///

@@ -1,13 +1,13 @@
 //! What a client has registered, and how far that is.
 
-use crate::bolt::{Head, Protocol};
+use crate::cluster::link::Backoff;
 use crate::limits;
-use crate::link::Backoff;
-use crate::message::{
+use crate::model::names::{DataInfoId, Scope};
+use crate::protocol::bolt::{Head, Protocol};
+use crate::protocol::sofa::{
     BaseRegister, Boxes, ConfiguratorRegister, EventType, PublisherRegister, SubscriberRegister,
     configurator_register, packed, publisher_register, subscriber_register,
 };
-use crate::names::{DataInfoId, Scope};
 
 use super::Identity;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::link::Backoff;
+use crate::cluster::link::Backoff;
 
 /// Those that a client may connect to.
 #[derive(Clone, Debug, Default)]

@@ -2,13 +2,13 @@
 
 use super::line::UNANSWERED_MAX;
 use super::*;
-use crate::bolt::{Decoded, decode};
-use crate::message::received_data::{Prefix, encode_body, write_prefix};
-use crate::message::{
+use crate::model::names::RegisterId;
+use crate::protocol::bolt::{Decoded, decode};
+use crate::protocol::sofa::received_data::{Prefix, encode_body, write_prefix};
+use crate::protocol::sofa::{
     Acknowledgement, BaseRegister, ConfiguratorRegister, Credentials, EventType, PublisherRegister,
     SubscriberRegister, acknowledgement, configurator_register, publisher_register,
 };
-use crate::names::RegisterId;
 
 const SILENCE: Duration = Duration::from_secs(15);
 

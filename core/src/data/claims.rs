@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use crate::copy::CopiedClaim;
-use crate::exchange::Removal;
-use crate::publisher::{Holder, Order, Publisher};
+use crate::cluster::exchange::Removal;
+use crate::cluster::replication::CopiedClaim;
+use crate::model::publisher::{Holder, Order, Publisher};
 
 /// What one session says of a registration id.
 #[derive(Debug)]

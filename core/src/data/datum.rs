@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::copy::CopiedClaim;
-use crate::exchange::{Bound, Change, Removal, ToSession};
+use crate::cluster::exchange::{Bound, Change, Removal, ToSession};
+use crate::cluster::replication::CopiedClaim;
 use crate::limits;
 use crate::machine::Instant;
-use crate::names::{DataInfoId, Member, NodeId, RegisterId};
-use crate::publisher::{Holder, Kept, Order, Publisher, Publishers};
-use crate::version::DatumVersion;
+use crate::model::names::{DataInfoId, Member, NodeId, RegisterId};
+use crate::model::publisher::{Holder, Kept, Order, Publisher, Publishers};
+use crate::model::version::DatumVersion;
 
 use super::Effect;
 use super::claims::{Claim, Claims};
-use super::former_lives::FormerLives;
+use super::retention::previous_processes::FormerLives;
 use super::room::Room;
 
 /// The truth about one service.

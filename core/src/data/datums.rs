@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use slab::Slab;
 
-use crate::names::DataInfoId;
-use crate::slots::{Slot, SlotCount};
-use crate::tables::{Seed, Table};
+use crate::cluster::slots::{Slot, SlotCount};
+use crate::model::names::DataInfoId;
+use crate::support::tables::{Seed, Table};
 
 use super::datum::Datum;
 

@@ -30,9 +30,9 @@ mod trouble;
 
 use crate::limits;
 use crate::machine::{Instant, Now};
-use crate::names::{DataInfoId, RegisterId};
-use crate::publisher::Publisher;
-use crate::version::{DatumVersion, Reservation, VersionClock};
+use crate::model::names::{DataInfoId, RegisterId};
+use crate::model::publisher::Publisher;
+use crate::model::version::{DatumVersion, Reservation, VersionClock};
 
 use super::datums::DatumStore;
 use super::{Effect, Report};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::limits;
 use crate::machine::Instant;
-use crate::names::DataInfoId;
+use crate::model::names::DataInfoId;
 
 use super::datum::Datum;
 use super::datums::DatumStore;
@@ -91,7 +91,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::tables::Seed;
+    use crate::support::tables::Seed;
 
     fn id(name: &str) -> DataInfoId {
         DataInfoId::new(name, "", "")

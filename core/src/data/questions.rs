@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use crate::limits;
 use crate::machine::Instant;
-use crate::memory;
-use crate::names::{DataInfoId, Name, RegisterId};
-use crate::publisher::Publisher;
+use crate::model::memory;
+use crate::model::names::{DataInfoId, Name, RegisterId};
+use crate::model::publisher::Publisher;
 use crate::query::{
     Answer, BusyRow, Counts, Cursor, DatumRow, Gathered, HeldPublisher, Query, Selection, Slice,
     contains,

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::budget::Budget;
-use crate::exchange::Bound;
+use crate::cluster::exchange::Bound;
+use crate::support::budget::Budget;
 
 /// The bounds of an owner, which has none until it is told. What is there when it starts is never too much: only what is added can be.
 #[derive(Debug)]

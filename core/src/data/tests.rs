@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use super::journal::Journal;
 use super::{Data, Effect, Event};
-use crate::exchange::{Change, Removal, ToData, ToSession, Token};
+use crate::cluster::exchange::{Change, Removal, ToData, ToSession, Token};
 use crate::limits;
 use crate::machine::{Instant, Machine, Now};
-use crate::message::Boxes;
-use crate::names::{ConnectId, CoreId, DataInfoId, Member, NodeId, RegisterId};
-use crate::publisher::{Holder, Order, Publisher};
-use crate::tables::Seed;
-use crate::version::DatumVersion;
+use crate::model::names::{ConnectId, CoreId, DataInfoId, Member, NodeId, RegisterId};
+use crate::model::publisher::{Holder, Order, Publisher};
+use crate::model::version::DatumVersion;
+use crate::protocol::sofa::Boxes;
+use crate::support::tables::Seed;
 
 const SESSION: Member = Member {
     node: NodeId(1),

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::machine::Instant;
-use crate::names::{Incarnation, NodeId};
+use crate::model::names::{Incarnation, NodeId};
 
 /// Rounds that did not make it even are further and further apart, up to this: some clients have but one address to go to.
 const ROUNDS_APART_MAX: Duration = Duration::from_secs(24 * 3600);

@@ -9,10 +9,10 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{Applied, MetaCommand, MetaState, Refusal};
+use crate::cluster::link::{Advertised, Roles};
+use crate::cluster::slots::{self, Change, Epoch, NodeState, SlotCount, Table};
 use crate::limits;
-use crate::link::{Advertised, Roles};
-use crate::names::{Incarnation, Name, NodeId};
-use crate::slots::{self, Change, Epoch, NodeState, SlotCount, Table};
+use crate::model::names::{Incarnation, Name, NodeId};
 
 /// A cluster for as long as it lives, whatever it is called: drawn once, by the node that founded it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{ClusterCommand, ClusterState, Outcome};
-use crate::names::NodeId;
+use crate::model::names::NodeId;
 
 /// A place in the order of commands. Some places hold nothing that a machine is told of.
 #[derive(

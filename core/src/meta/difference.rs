@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::{Effect, MetaState, OffApp, OffClient};
-use crate::clients::Clients;
-use crate::names::{DataInfoId, Name};
+use crate::model::clients::Clients;
+use crate::model::names::{DataInfoId, Name};
 
 /// What sessions have to do to get from one state to another.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! Nodes that operators have drained, among all else that they set: one that comes back, because its host was started again, keeps nothing until it
 //! is told to take part.
 
-use crate::names::{DataInfoId, NodeId};
-use crate::slots::{Change, NodeState, Table};
+use crate::cluster::slots::{Change, NodeState, Table};
+use crate::model::names::{DataInfoId, NodeId};
 
 use super::MetaState;
 
@@ -36,10 +36,10 @@ pub fn returned(operators: &MetaState, table: &Table) -> Vec<Change> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::link::Roles;
+    use crate::cluster::link::Roles;
+    use crate::cluster::slots::{Node, SlotCount, assigner};
     use crate::meta::MetaCommand;
-    use crate::names::Incarnation;
-    use crate::slots::{Node, SlotCount, assigner};
+    use crate::model::names::Incarnation;
 
     #[test]
     fn a_drained_node_that_is_back_is_told_once_to_keep_nothing() {

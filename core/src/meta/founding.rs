@@ -9,7 +9,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::names::{Name, NodeId};
+use crate::model::names::{Name, NodeId};
 
 /// What a meta node was given at its start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use super::cluster::Node;
 use crate::limits::{LEASE, LEASE_LATE, LEASE_RENEW_EVERY};
 use crate::machine::Instant;
-use crate::names::NodeId;
+use crate::model::names::NodeId;
 
 /// The leases of all nodes, at the leader.
 #[derive(Debug, Default)]
@@ -108,7 +108,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::link::{Advertised, Roles};
+    use crate::cluster::link::{Advertised, Roles};
 
     fn nodes(count: u64) -> Vec<Node> {
         let node = |id| Node {

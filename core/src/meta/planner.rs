@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use crate::cluster::slots::plan::{self, Refill};
+use crate::cluster::slots::{Change, Epoch, Table};
 use crate::limits;
 use crate::machine::Instant;
-use crate::names::{Incarnation, NodeId};
-use crate::slots::plan::{self, Refill};
-use crate::slots::{Change, Epoch, Table};
+use crate::model::names::{Incarnation, NodeId};
 
 /// What is planned, and who is missing.
 #[derive(Debug, Default)]
@@ -102,9 +102,9 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::link::Roles;
-    use crate::names::Incarnation;
-    use crate::slots::{Node, NodeState, SlotCount};
+    use crate::cluster::link::Roles;
+    use crate::cluster::slots::{Node, NodeState, SlotCount};
+    use crate::model::names::Incarnation;
 
     const START: Instant = Instant(1_000_000_000);
     const SOON: Duration = Duration::from_millis(1);
@@ -123,10 +123,11 @@ mod tests {
     /// Each slot with its owner and two copies.
     fn table() -> Table {
         let nodes: Vec<_> = (1..=4).map(node).collect();
-        let wanted = crate::slots::assigner::found(&nodes, SlotCount::new(16), 3);
+        let wanted = crate::cluster::slots::assigner::found(&nodes, SlotCount::new(16), 3);
         let mut table = Table::founded(nodes, Vec::new(), &wanted);
         let rows = table.rows().map(|(slot, row)| (slot, row.counter));
-        let complete = rows.map(|(slot, counter)| crate::slots::Complete { slot, counter });
+        let complete =
+            rows.map(|(slot, counter)| crate::cluster::slots::Complete { slot, counter });
         let complete = Change::Complete(complete.collect());
         let epoch = table.epoch().next();
         table.apply(&complete, epoch);
@@ -182,7 +183,7 @@ mod tests {
         back.join(node(4), epoch);
         planner.follow(START, &back);
         // Only that is left to be done.
-        let is_settled = |(_, row): (_, &crate::slots::Row)| row.is_settled();
+        let is_settled = |(_, row): (_, &crate::cluster::slots::Row)| row.is_settled();
         assert!(back.rows().any(is_settled) && plan::settled(&back).is_some());
 
         let mut planned = Vec::new();

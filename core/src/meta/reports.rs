@@ -4,11 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use crate::cluster::slots::{Change, Complete, Level, Slot, Table};
 use crate::data::OwnerReport;
 use crate::limits;
 use crate::machine::Instant;
-use crate::names::NodeId;
-use crate::slots::{Change, Complete, Level, Slot, Table};
+use crate::model::names::NodeId;
 
 /// What no table has shown yet. Bounded by the slots: the last word on each counts.
 #[derive(Debug, Default)]
@@ -78,9 +78,9 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::link::Roles;
-    use crate::names::Incarnation;
-    use crate::slots::{Epoch, Follower, Node, NodeState, Row};
+    use crate::cluster::link::Roles;
+    use crate::cluster::slots::{Epoch, Follower, Node, NodeState, Row};
+    use crate::model::names::Incarnation;
 
     const ME: NodeId = NodeId(1);
     const LEARNER: NodeId = NodeId(2);

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use super::{
     Applied, Blacklist, Effect, MetaCommand, OffApp, OffClient, Refusal, Side, Switch, copies_id,
 };
-use crate::clients::Clients;
 use crate::limits;
-use crate::names::{DataInfoId, Name};
+use crate::model::clients::Clients;
+use crate::model::names::{DataInfoId, Name};
 
 /// All that operators told.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

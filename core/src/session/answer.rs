@@ -2,11 +2,11 @@
 
 use std::borrow::Cow;
 
-use crate::bolt::{self, Head, Protocol, Status};
-use crate::message::{
+use crate::model::names::{Name, Owner, RegisterId};
+use crate::protocol::bolt::{self, Head, Protocol, Status};
+use crate::protocol::sofa::{
     PushResult, RegisterResponse, register_response, result, sync_config_response,
 };
-use crate::names::{Name, Owner, RegisterId};
 
 use super::refusal::Refused;
 

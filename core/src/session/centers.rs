@@ -7,15 +7,15 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
-use crate::budget::Share;
-use crate::centers::Center;
-use crate::exchange::ToData;
+use crate::cluster::exchange::ToData;
 use crate::machine::{Instant, Now};
-use crate::message::Boxes;
 use crate::meta::Side;
-use crate::names::{ConnectId, CoreId, DataInfoId, Name, RegisterId, Scope};
-use crate::publisher::{Holder, Order, Publisher};
-use crate::version::DatumVersion;
+use crate::meta::centers::Center;
+use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, RegisterId, Scope};
+use crate::model::publisher::{Holder, Order, Publisher};
+use crate::model::version::DatumVersion;
+use crate::protocol::sofa::Boxes;
+use crate::support::budget::Share;
 
 use super::index::ConnectionIndex;
 use super::interests::{Interests, Need};

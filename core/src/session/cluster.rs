@@ -7,16 +7,16 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use crate::declare::Declare;
-use crate::exchange::ToData;
-use crate::fence::{Fence, Verdict};
+use crate::cluster::exchange::ToData;
+use crate::cluster::fence::{Fence, Verdict};
+use crate::cluster::peer_message::{Content, Parcel};
+use crate::cluster::resync::Declare;
+use crate::cluster::slots::{Slot, Table};
 use crate::limits;
 use crate::machine::{Instant, Now};
-use crate::names::{Incarnation, NodeId};
-use crate::parcel::{Content, Parcel};
-use crate::slots::{Slot, Table};
-use crate::tables::Seed;
-use crate::tombstones::Tombstones;
+use crate::model::names::{Incarnation, NodeId};
+use crate::model::tombstones::Tombstones;
+use crate::support::tables::Seed;
 
 use super::departed::Departed;
 use super::digests::Walk;

@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 
 use thin_vec::ThinVec;
 
-use crate::clients::Clients;
 use crate::limits;
-use crate::names::{Address, ConnectId, CoreId, Name};
+use crate::model::clients::Clients;
+use crate::model::names::{Address, ConnectId, CoreId, Name};
 
 use super::answer::ReplyTo;
 use super::in_flight::Unacknowledged;

@@ -6,14 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::declare::Shown;
-use crate::exchange::Change;
+use crate::cluster::exchange::Change;
+use crate::cluster::resync::Shown;
 use crate::machine::Instant;
-use crate::names::{DataInfoId, RegisterId};
-use crate::publisher::{Order, Publisher, Publishers};
-use crate::tables::Seed;
-use crate::tombstones::Tombstones;
-use crate::version::DatumVersion;
+use crate::model::names::{DataInfoId, RegisterId};
+use crate::model::publisher::{Order, Publisher, Publishers};
+use crate::model::tombstones::Tombstones;
+use crate::model::version::DatumVersion;
+use crate::support::tables::Seed;
 
 use super::Session;
 
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
     use crate::data::journal::record::samples::{self, Random};
     use crate::limits;
-    use crate::publisher::Holder;
+    use crate::model::publisher::Holder;
 
     fn publisher(id: &str, version: i64) -> Arc<Publisher> {
         let mut publisher = samples::publisher(&mut Random(1), 1, 10);

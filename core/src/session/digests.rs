@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::digest::{Digest, Digests};
+use crate::cluster::digest::{Digest, Digests};
+use crate::cluster::peer_message::Content;
+use crate::cluster::slots::{Slot, Table};
 use crate::limits;
 use crate::machine::{Instant, Now};
 use crate::meta::Switch;
-use crate::names::{CoreId, DataInfoId, NodeId};
-use crate::parcel::Content;
-use crate::slots::{Slot, Table};
+use crate::model::names::{CoreId, DataInfoId, NodeId};
 
 use super::{Effect, Session};
 

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use crate::exchange::{ToData, ToSession};
+use crate::cluster::exchange::{ToData, ToSession};
 use crate::limits;
 use crate::machine::Now;
-use crate::names::{CoreId, DataInfoId, Name, RegisterId};
-use crate::publisher::{Order, Publisher};
+use crate::model::names::{CoreId, DataInfoId, Name, RegisterId};
+use crate::model::publisher::{Order, Publisher};
 
 use super::lane::{Asked, Lane, Tally, ToHome, ToSocket};
 use super::registrations::Waiting;

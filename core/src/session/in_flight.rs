@@ -7,7 +7,7 @@ use slab::Slab;
 
 use crate::limits;
 use crate::machine::Instant;
-use crate::version::DatumVersion;
+use crate::model::version::DatumVersion;
 
 use super::chain::{Chain, Link, Linked};
 use super::index::{ConnectionIndex, GroupIndex, Index, PushIndex};

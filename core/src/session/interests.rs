@@ -12,19 +12,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::declare::Shown;
-use crate::exchange::{Change, ToData};
+use crate::cluster::exchange::{Change, ToData};
+use crate::cluster::resync::Shown;
 use crate::limits;
 use crate::machine::{Instant, Now};
-use crate::memory::Stock;
-use crate::message::packed;
 use crate::meta::MetaState;
-use crate::nacos::Worlds;
-use crate::names::{CoreId, DataInfoId};
-use crate::publisher::{Publisher, Publishers};
+use crate::model::memory::Stock;
+use crate::model::names::{CoreId, DataInfoId};
+use crate::model::publisher::{Publisher, Publishers};
+use crate::model::version::DatumVersion;
+use crate::protocol::nacos::Worlds;
+use crate::protocol::sofa::packed;
 use crate::stats::Stats;
-use crate::tables::{Seed, Table};
-use crate::version::DatumVersion;
+use crate::support::tables::{Seed, Table};
 
 use super::Rules;
 use super::lane::Slice;

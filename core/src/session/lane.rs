@@ -8,11 +8,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::clients::Clients;
-use crate::nacos::Wanted;
-use crate::names::{ConnectId, DataInfoId, Name, RegisterId, Scope};
-use crate::publisher::{Order, Publisher};
-use crate::version::DatumVersion;
+use crate::model::clients::Clients;
+use crate::model::names::{ConnectId, DataInfoId, Name, RegisterId, Scope};
+use crate::model::publisher::{Order, Publisher};
+use crate::model::version::DatumVersion;
+use crate::protocol::nacos::Wanted;
 
 use super::EndedBy;
 use super::answer::ReplyTo;

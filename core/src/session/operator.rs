@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::centers::Center;
-use crate::clients::Clients;
 use crate::limits;
 use crate::machine::Now;
-use crate::message::received_config_data;
-use crate::message::received_data;
+use crate::meta::centers::Center;
 use crate::meta::{self, Blacklist, MetaCommand, MetaState, Side};
-use crate::names::{ConnectId, CoreId, DataInfoId};
+use crate::model::clients::Clients;
+use crate::model::names::{ConnectId, CoreId, DataInfoId};
+use crate::model::version::{DatumVersion, VersionClock};
+use crate::protocol::sofa::received_config_data;
+use crate::protocol::sofa::received_data;
 use crate::query::Order;
-use crate::version::{DatumVersion, VersionClock};
 
 use super::lane::{Slice, ToHome};
 use super::pushes::{Seat, TopicKey};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::names::{CoreId, DataInfoId, Member, NodeId};
-use crate::slots::{Slot, SlotCount, Table};
+use crate::cluster::slots::{Slot, SlotCount, Table};
+use crate::model::names::{CoreId, DataInfoId, Member, NodeId};
 
 /// Where a session core is: among the cores of its node, and its node among others.
 #[derive(Clone, Debug)]
@@ -92,14 +92,14 @@ impl Place {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::link::Roles;
-    use crate::slots::assigner::found;
-    use crate::slots::{Node, NodeState};
+    use crate::cluster::link::Roles;
+    use crate::cluster::slots::assigner::found;
+    use crate::cluster::slots::{Node, NodeState};
 
     fn node(id: u64) -> Node {
         Node {
             id: NodeId(id),
-            incarnation: crate::names::Incarnation(id),
+            incarnation: crate::model::names::Incarnation(id),
             roles: Roles {
                 session: true,
                 data: true,

@@ -24,12 +24,12 @@ use std::rc::Rc;
 use bytes::Bytes;
 use slab::Slab;
 
-use crate::budget::Share;
 use crate::machine::{Instant, Now};
-use crate::names::{ConnectId, Name, Scope};
+use crate::model::names::{ConnectId, Name, Scope};
+use crate::model::version::DatumVersion;
 use crate::stats::Stats;
-use crate::tables::{Seed, Table};
-use crate::version::DatumVersion;
+use crate::support::budget::Share;
+use crate::support::tables::{Seed, Table};
 
 pub use body::Body;
 pub use frame::{BarePush, Written};

@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::bolt::Protocol;
 use crate::limits;
-use crate::memory;
-use crate::names::{ConnectId, CoreId, DataInfoId, Name, Scope};
+use crate::model::memory;
+use crate::model::names::{ConnectId, CoreId, DataInfoId, Name, Scope};
+use crate::protocol::bolt::Protocol;
 use crate::query::{
     Answer, ConfiguratorRow, ConnectionRow, Counts, Cursor, DataInfoIdRow, Gathered, HeldPublisher,
     Introduction, Query, RegistrationRow, Selection, Slice, SubscribedRow, SubscriberRow, Weigh,

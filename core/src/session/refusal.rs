@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use crate::exchange::Bound;
+use crate::cluster::exchange::Bound;
 use crate::limits;
-use crate::message::glance::excerpt;
-use crate::publisher::Order;
+use crate::model::publisher::Order;
+use crate::protocol::sofa::glance::excerpt;
 use crate::stats::Stats;
 
 use super::answer::Kind;

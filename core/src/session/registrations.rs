@@ -13,22 +13,22 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::clients::Clients;
-use crate::exchange::{Bound, Denial, Removal, ToData, Token};
+use crate::cluster::exchange::{Bound, Denial, Removal, ToData, Token};
 use crate::limits;
 use crate::machine::{Instant, Now};
-use crate::names::{ConnectId, DataInfoId, RegisterId};
-use crate::publisher::{Holder, Order, Publisher};
+use crate::model::clients::Clients;
+use crate::model::names::{ConnectId, DataInfoId, RegisterId};
+use crate::model::publisher::{Holder, Order, Publisher};
 use crate::stats::Stats;
-use crate::tables::Seed;
+use crate::support::tables::Seed;
 
-pub(super) use self::ledger::{LOOKED_AT, Publish};
-use self::ledger::{Ledger, Noted, Withdrawn};
-use self::service::Service;
-use self::unconfirmed::{Change, Changes, Unconfirmed};
 use super::lane::{Asked, Denied, Tally};
 use super::refusal::Refusal;
 use super::{EndedBy, Rules};
+pub(super) use ledger::{LOOKED_AT, Publish};
+use ledger::{Ledger, Noted, Withdrawn};
+use service::Service;
+use unconfirmed::{Change, Changes, Unconfirmed};
 
 /// A client that waits for its answer.
 #[derive(Debug)]

@@ -1,13 +1,15 @@
 //! What a client may ask, checked: wire messages end here, names and registrations go inside.
 
-use crate::bolt::{CODEC_HESSIAN, Frame};
-use crate::message::{
+use crate::model::names::{
+    DataInfoId, Interner, Name, Owner, RegisterId, Scope, is_blank, or_default,
+};
+use crate::protocol::bolt::{CODEC_HESSIAN, Frame};
+use crate::protocol::nacos::Wanted;
+use crate::protocol::sofa::{
     self, BaseRegister, Boxes, EventType, MessageError, Registration, packed, publisher_register,
 };
-use crate::nacos::Wanted;
-use crate::names::{DataInfoId, Interner, Name, Owner, RegisterId, Scope, is_blank, or_default};
 
-use crate::access::Right;
+use crate::auth::Right;
 
 use super::answer::Kind;
 use super::refusal::{Refusal, Refused};
@@ -98,16 +100,16 @@ impl Request {
             let boxes = Some(usual.boxes);
             return Ok(Self::Publisher { declared, boxes });
         }
-        let message = message::Request::of(frame)?;
+        let message = sofa::Request::of(frame)?;
         Ok(Self::from_wire(message, names, home_zone))
     }
 
-    fn from_wire(message: message::Request<'_>, names: &mut Interner, home_zone: &str) -> Self {
+    fn from_wire(message: sofa::Request<'_>, names: &mut Interner, home_zone: &str) -> Self {
         match message {
-            message::Request::PublisherRegister(register) => {
+            sofa::Request::PublisherRegister(register) => {
                 Self::publisher(&register.base, register.boxes, names, home_zone)
             }
-            message::Request::SubscriberRegister(register) => {
+            sofa::Request::SubscriberRegister(register) => {
                 checked(&register.base, names, home_zone)
                     .map(|(declared, registers)| Self::Subscriber {
                         declared,
@@ -119,7 +121,7 @@ impl Request {
                         Self::refused(Kind::Subscriber, &register.base, refusal)
                     })
             }
-            message::Request::ConfiguratorRegister(register) => {
+            sofa::Request::ConfiguratorRegister(register) => {
                 checked(&register.base, names, home_zone)
                     .map(|(declared, registers)| Self::Configurator {
                         declared,
@@ -129,8 +131,8 @@ impl Request {
                         Self::refused(Kind::Configurator, &register.base, refusal)
                     })
             }
-            message::Request::SyncConfigRequest(_) => Self::SyncConfig,
-            message::Request::CancelAddressRequest(cancel) => {
+            sofa::Request::SyncConfigRequest(_) => Self::SyncConfig,
+            sofa::Request::CancelAddressRequest(cancel) => {
                 Self::CancelAddresses(cancel.connect_ids)
             }
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use crate::names::DataInfoId;
+use crate::model::names::DataInfoId;
 
 /// Services in the order of their places on the ring. A hash table has no order that outlives its growth; this one is touched only when a
 /// service comes or goes, not when it changes.

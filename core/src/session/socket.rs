@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::clients::Clients;
 use crate::limits;
 use crate::machine::Now;
-use crate::message::Boxes;
 use crate::meta::Side;
-use crate::names::{ConnectId, CoreId, RegisterId};
-use crate::publisher::{Holder, Order, Publisher};
+use crate::model::clients::Clients;
+use crate::model::names::{ConnectId, CoreId, RegisterId};
+use crate::model::publisher::{Holder, Order, Publisher};
+use crate::protocol::sofa::Boxes;
 
 use super::answer::{Answer, Kind};
 use super::index::ConnectionIndex;

@@ -8,8 +8,8 @@ use std::task::{Poll, Waker};
 use std::time::{Duration, Instant};
 
 use rollcall_core::limits;
-use rollcall_core::nacos::Message;
-use rollcall_core::names::ConnectId;
+use rollcall_core::model::names::ConnectId;
+use rollcall_core::protocol::nacos::Message;
 
 use crate::executor::Ringer;
 use crate::net::EndedBy;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use rollcall_core::cluster::link::Reason;
 use rollcall_core::limits::{COMPLAINTS_MAX, COMPLAINTS_TOLD_APART};
-use rollcall_core::link::Reason;
 use rollcall_core::machine::Instant;
 
 /// What was told of whom, and when.

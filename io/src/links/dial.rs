@@ -9,9 +9,9 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+use rollcall_core::cluster::link::{Backoff, Failed, Meant, Reason, Refusal};
 use rollcall_core::limits;
-use rollcall_core::link::{Backoff, Failed, Meant, Reason, Refusal};
-use rollcall_core::names::NodeId;
+use rollcall_core::model::names::NodeId;
 
 use super::door::{Unmet, introduce};
 use super::link::{End, Link};

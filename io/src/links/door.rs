@@ -6,8 +6,10 @@ use std::net::{SocketAddr, TcpListener};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use rollcall_core::cluster::link::{
+    Failed, Handshake, Meant, Peer, Purpose, Reason, Refusal, TlsFault,
+};
 use rollcall_core::limits;
-use rollcall_core::link::{Failed, Handshake, Meant, Peer, Purpose, Reason, Refusal, TlsFault};
 
 use super::inbox::Arrived;
 use super::local::Local;

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use rollcall_core::link::Peer;
+use rollcall_core::cluster::link::Peer;
 
 use crate::executor::Mailbox;
 use crate::wire::Unplugged;

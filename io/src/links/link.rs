@@ -9,12 +9,12 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use futures_channel::oneshot;
-use rollcall_core::limits;
-use rollcall_core::link::{
+use rollcall_core::cluster::link::{
     Failed, Frame, FrameError, HEAD_BYTES, Kind, Peer, Purpose, Reason, Topic, decode,
 };
+use rollcall_core::cluster::peer_message::{Heard, Told};
+use rollcall_core::limits;
 use rollcall_core::machine::Instant;
-use rollcall_core::parcel::{Heard, Told};
 
 use super::dial::Way;
 use super::inbox::Arrived;

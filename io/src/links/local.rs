@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use rollcall_core::link::{
+use rollcall_core::cluster::link::{
     Failed, Handshake, Hello, Identity, Meant, Peer, Purpose, Reason, Refusal, Roles, Secret,
 };
 

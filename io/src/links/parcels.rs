@@ -11,10 +11,10 @@ use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use rollcall_core::cluster::link::{Hello, Meant, Peer, Purpose, Topic};
+use rollcall_core::cluster::peer_message::{Heard, Parcel, Told, Unreadable};
 use rollcall_core::limits;
-use rollcall_core::link::{Hello, Meant, Peer, Purpose, Topic};
-use rollcall_core::names::{CoreId, NodeId};
-use rollcall_core::parcel::{Heard, Parcel, Told, Unreadable};
+use rollcall_core::model::names::{CoreId, NodeId};
 
 use super::{Direction, LinkFacts, Links, Listener, Local, Nobody, Reply, Service};
 use crate::executor::Ringer;

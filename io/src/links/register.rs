@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use rollcall_core::cluster::link::{Hello, Meant, Purpose, Reason, Refusal};
 use rollcall_core::limits;
-use rollcall_core::link::{Hello, Meant, Purpose, Reason, Refusal};
 use rollcall_core::machine::Instant;
 
 use crate::clock::Clock;

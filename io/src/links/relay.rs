@@ -11,8 +11,8 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
+use rollcall_core::cluster::link::{Frame, Kind, Meant, Peer, Purpose, decode};
 use rollcall_core::limits;
-use rollcall_core::link::{Frame, Kind, Meant, Peer, Purpose, decode};
 
 use super::dial::{Way, connect, resolve};
 use super::door::introduce;

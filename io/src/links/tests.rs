@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 
-use rollcall_core::link::{
+use rollcall_core::cluster::link::{
     Advertised, Frame, HEAD_BYTES, Handshake, Hello, Identity, Kind, Protocols, Reason, Roles,
     Secret,
 };

@@ -5,7 +5,7 @@
 
 use std::io;
 
-use rollcall_core::names::ConnectId;
+use rollcall_core::model::names::ConnectId;
 
 use super::outgoing::Outgoing;
 use super::pool::Pool;

@@ -19,14 +19,14 @@ use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use socket2::SockRef;
 
-use self::buffers::SharedBuffers;
-use self::operation::{Completion, Operation, key_of, user_data};
-use self::queues::Queues;
-pub(crate) use self::queues::build_ring;
-use self::sending::Sending;
 use super::outgoing::Flight;
 use super::settings::Settings;
 use super::transport::{Chunk, Event, Key, Transport, Trouble, lacks_resource};
+use buffers::SharedBuffers;
+use operation::{Completion, Operation, key_of, user_data};
+use queues::Queues;
+pub(crate) use queues::build_ring;
+use sending::Sending;
 
 /// A core's ring. Lives and dies on the core's thread.
 pub(crate) struct NetRing {

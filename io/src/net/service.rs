@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use rollcall_core::names::ConnectId;
+use rollcall_core::model::names::ConnectId;
 
 use super::outgoing::Outgoing;
 use crate::tls::Shown;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
-use rollcall_core::names::{ConnectId, CoreId};
+use rollcall_core::model::names::{ConnectId, CoreId};
 
 use super::outgoing::Flight;
 use super::transport::{Chunk, Event, Key, Transport, Trouble};

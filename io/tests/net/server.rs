@@ -8,7 +8,7 @@ use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use rollcall_core::names::ConnectId;
+use rollcall_core::model::names::ConnectId;
 use rollcall_core::session::pushes::Body;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::{Bell, RunningCore, Seat, available_cpus, plan_cores, start_core};

@@ -109,7 +109,7 @@ impl Conversation {
 mod tests {
     use std::task::Waker;
 
-    use rollcall_core::bolt::{Head, Protocol};
+    use rollcall_core::protocol::bolt::{Head, Protocol};
 
     use super::*;
     use crate::Settings;

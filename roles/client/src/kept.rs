@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rollcall_core::client::{Change, List, Registration};
 use rollcall_core::limits;
-use rollcall_core::message::Boxes;
+use rollcall_core::protocol::sofa::Boxes;
 
 use crate::registry::Registry;
 use crate::topic::{Standing, Topic};

@@ -68,7 +68,7 @@ pub use event::Event;
 #[doc(inline)]
 pub use rollcall_core::client::{Change, List, Provider};
 #[doc(inline)]
-pub use rollcall_core::names::Scope;
+pub use rollcall_core::model::names::Scope;
 pub use service::Service;
 pub use settings::Settings;
 #[cfg(feature = "tls")]

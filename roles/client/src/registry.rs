@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use rollcall_core::bolt::{self, Decoded};
 use rollcall_core::client::{Client, Heard, PUSH_BYTES_MAX, Registration, Servers};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
-use rollcall_core::message::Boxes;
+use rollcall_core::protocol::bolt::{self, Decoded};
+use rollcall_core::protocol::sofa::Boxes;
 
 use crate::clock::{self, random};
 use crate::topic::{Standing, Topic};

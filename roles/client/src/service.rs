@@ -1,7 +1,7 @@
 //! Service names.
 
 use rollcall_core::limits::NAME_BYTES_MAX;
-use rollcall_core::names::DataInfoId;
+use rollcall_core::model::names::DataInfoId;
 
 use crate::Error;
 

@@ -4,9 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::access::Signer;
+use rollcall_core::auth::Signer;
 use rollcall_core::client::{Identity, Servers};
-use rollcall_core::names::DEFAULT_ZONE;
+use rollcall_core::model::names::DEFAULT_ZONE;
 
 use crate::{Error, Event};
 

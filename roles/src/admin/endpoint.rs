@@ -1,13 +1,13 @@
 //! What can be asked on the three ports: who answers each question, and what somebody must be able to do who asks for a change.
 
-use rollcall_core::access::Power;
+use rollcall_core::auth::Power;
+use rollcall_core::cluster::slots::NodeState;
 use rollcall_core::meta::Switch;
-use rollcall_core::slots::NodeState;
 
 use super::Role;
-use super::clients::Turn;
-use super::nacos::{Move, View};
-use crate::console::Page;
+use super::api::clients::Turn;
+use super::api::nacos::{Move, View};
+use crate::admin::console::Page;
 
 /// Who answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

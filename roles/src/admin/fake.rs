@@ -5,13 +5,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 
-use rollcall_core::link::Advertised;
+use rollcall_core::cluster::link::Advertised;
+use rollcall_core::cluster::slots::{NodeState, Row, Slot};
 use rollcall_core::machine::Instant;
-use rollcall_core::message::Boxes;
 use rollcall_core::meta::cluster::Node as Listed;
 use rollcall_core::meta::{Applied, MetaCommand, MetaState};
-use rollcall_core::names::{CoreId, DataInfoId, NodeId, RegisterId, Scope};
-use rollcall_core::publisher::{Holder, Publisher};
+use rollcall_core::model::names::{CoreId, DataInfoId, NodeId, RegisterId, Scope};
+use rollcall_core::model::publisher::{Holder, Publisher};
+use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::query::{
     Answer, BusyRow, ConfiguratorRow, ConnectionRow, Counts, Cursor, DataInfoIdRow, DatumRow,
     HeldPublisher, Introduction, Order, PublisherRow, Query, RegistrationRow, Selection, Slice,
@@ -19,12 +20,11 @@ use rollcall_core::query::{
 };
 use rollcall_core::session::lane;
 use rollcall_core::session::pushes::TopicKey;
-use rollcall_core::slots::{NodeState, Row, Slot};
 use rollcall_core::stats::Stats;
 
-use crate::meta::{Resumed, Times};
+use crate::meta::raft::{Resumed, Times};
 
-use super::digests::Digest;
+use super::api::digests::Digest;
 use super::node::{
     ClusterFacts, Departure, Facts, Node, NotProposed, Pending, Phase, Proposed, Roles, Unanswered,
     Welcome, WholeAnswer,
@@ -371,7 +371,7 @@ impl FakeCore {
 /// The record that a core would hold.
 fn held(row: &PublisherRow) -> HeldPublisher {
     let registration = &row.registration;
-    let order = rollcall_core::publisher::Order {
+    let order = rollcall_core::model::publisher::Order {
         version: registration.version,
         stamp: 1,
         timestamp: registration.client_ms,

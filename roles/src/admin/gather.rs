@@ -5,7 +5,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
-use rollcall_core::names::CoreId;
+use rollcall_core::model::names::CoreId;
 use rollcall_core::query::{
     Answer, ConfiguratorRow, ConnectionRow, Counts, Cursor, DataInfoIdRow, DatumRow, HeldPublisher,
     PublisherRow, Query, RegistrationRow, Slice, SubscribedRow, SubscriberRow,

@@ -8,18 +8,18 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
-pub use rollcall_core::link::Roles;
+pub use rollcall_core::cluster::link::Roles;
+use rollcall_core::cluster::slots::{NodeState, Row, Slot};
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster::Node as Listed;
 use rollcall_core::meta::consensus::NotCommitted;
 use rollcall_core::meta::{Applied, MetaCommand, MetaState, Refusal};
-use rollcall_core::names::{CoreId, DataInfoId, NodeId};
+use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_core::query::{Answer, Counts, Order, Query};
-use rollcall_core::slots::{NodeState, Row, Slot};
 use rollcall_io::links::Local;
 
-use super::digests::Digest;
-use crate::meta::{Health, Resumed, Times};
+use super::api::digests::Digest;
+use crate::meta::raft::{Health, Resumed, Times};
 
 /// Something that is there later. It borrows nothing, so that an answer can be produced while it is sent.
 pub type Pending<T> = Pin<Box<dyn Future<Output = T>>>;

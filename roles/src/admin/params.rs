@@ -4,10 +4,10 @@ use std::net::{IpAddr, SocketAddr};
 
 use hyper::HeaderMap;
 use rollcall_core::limits;
-use rollcall_core::names::{DataInfoId, Name};
+use rollcall_core::model::names::{DataInfoId, Name};
 use serde_json::Value;
 
-use super::json::canonical;
+use super::api::json::canonical;
 use super::reply::{Problem, check_type};
 
 /// Names and values, decoded.

@@ -3,15 +3,15 @@
 mod console;
 
 use hyper::Method;
-use rollcall_core::access::Power;
+use rollcall_core::auth::Power;
+use rollcall_core::cluster::slots::NodeState;
 use rollcall_core::meta::Switch;
-use rollcall_core::slots::NodeState;
 use rollcall_io::http::Urgency;
 
 use super::Role;
-use super::clients::Turn;
+use super::api::clients::Turn;
+use super::api::nacos::{Move, View};
 use super::endpoint::{Change, Endpoint};
-use super::nacos::{Move, View};
 use super::reply::{Makes, Problem};
 
 /// One line of a table.

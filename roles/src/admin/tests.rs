@@ -18,9 +18,9 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::{HeaderMap, Method, StatusCode};
-use rollcall_core::clients::Clients;
 use rollcall_core::meta::{OffClient, Side};
-use rollcall_core::names::CoreId;
+use rollcall_core::model::clients::Clients;
+use rollcall_core::model::names::CoreId;
 use rollcall_core::query::Order;
 use serde_json::{Value, json};
 

@@ -2,9 +2,9 @@
 
 use std::str::FromStr;
 
-use rollcall_core::centers::{Center, DISCOVERY};
 use rollcall_core::limits;
-use rollcall_core::names::Name;
+use rollcall_core::meta::centers::{Center, DISCOVERY};
+use rollcall_core::model::names::Name;
 use serde::{Serialize, Serializer};
 
 use super::advertise::Advertise;

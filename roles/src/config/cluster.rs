@@ -8,8 +8,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use rollcall_core::cluster::link::Secret;
 use rollcall_core::limits;
-use rollcall_core::link::Secret;
 use serde::{Serialize, Serializer};
 
 use super::advertise::Advertise;
@@ -152,7 +152,7 @@ impl ClusterConfig {
             ));
         }
         if !self.is_on() {
-            if node.roles != rollcall_core::link::Roles::ALL {
+            if node.roles != rollcall_core::cluster::link::Roles::ALL {
                 settings.clash(format!(
                     "[node] roles = {}: a standalone node runs all roles; to join a cluster, list its meta nodes in [cluster] meta (--meta)",
                     node.roles

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::str::FromStr;
 
-use rollcall_core::dns::{Name, names};
+use rollcall_core::protocol::dns::{Name, names};
 use serde::{Serialize, Serializer};
 
 use super::items;
@@ -33,7 +33,7 @@ pub struct Domain(pub Name);
 
 /// Networks and their zones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Zones(pub rollcall_core::dns::Zones);
+pub struct Zones(pub rollcall_core::protocol::dns::Zones);
 
 impl FromStr for Domain {
     type Err = ();
@@ -56,7 +56,7 @@ impl FromStr for Zones {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
-        let zones = rollcall_core::dns::Zones::read(items(text));
+        let zones = rollcall_core::protocol::dns::Zones::read(items(text));
         zones.map(Self).ok_or(())
     }
 }

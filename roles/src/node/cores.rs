@@ -14,14 +14,14 @@ use rollcall_io::net::{Net, Settings};
 use rollcall_io::signal;
 
 use super::{CorePlan, StartError};
-use crate::centers::Centers;
-use crate::dns::Dns;
-use crate::driver::{Driver, Links};
-use crate::lanes::Message;
-use crate::nacos::Nacos;
-use crate::ports::ForClients;
-use crate::rights::Rights;
-use crate::systemd;
+use crate::node::ports::ForClients;
+use crate::node::worker::{Driver, Links};
+use crate::runtime::messages::Message;
+use crate::runtime::systemd;
+use crate::session::dns::Dns;
+use crate::session::federation::Centers;
+use crate::session::nacos::Nacos;
+use crate::session::permissions::Rights;
 
 /// How often a start looks for signals while its cores read their journals.
 const LOOK_FOR_SIGNALS: Duration = Duration::from_millis(100);

@@ -7,7 +7,7 @@ use std::fmt::Write;
 use std::fs;
 
 use clap::{CommandFactory, Parser};
-use rollcall::args::LowArgs;
+use rollcall::cli::args::LowArgs;
 
 use super::{crate_folder, parse};
 

@@ -2,8 +2,8 @@
 
 use std::ffi::OsString;
 
-use rollcall::args::LowArgs;
-use rollcall::args::help::{self, Topic};
+use rollcall::cli::args::LowArgs;
+use rollcall::cli::args::help::{self, Topic};
 
 use super::{output, rollcall};
 

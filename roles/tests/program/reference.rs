@@ -1,7 +1,7 @@
 //! Generates `docs/reference/command-line.md` from the command definitions, and checks that the page is current.
 
 use clap::{Arg, Command};
-use rollcall::args::help::{self, EXIT_CODES, SERVER_OPTIONS, SIGNALS, Topic};
+use rollcall::cli::args::help::{self, EXIT_CODES, SERVER_OPTIONS, SIGNALS, Topic};
 
 const PAGE: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -34,7 +34,7 @@ fn page() -> String {
     };
     let mut blocks = vec![
         "# Command line".to_owned(),
-        format!("<!-- Generated from roles/src/args. To update: {UPDATE} -->"),
+        format!("<!-- Generated from roles/src/cli/args. To update: {UPDATE} -->"),
         topic(root).details.to_owned(),
         "`rollcall COMMAND --help` and `man rollcall` show the same text as this page. `rollcall --version` prints the version.".to_owned(),
         table(["Command", "Purpose"], index),

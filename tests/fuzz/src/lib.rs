@@ -4,30 +4,30 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use rollcall_core::bolt::{self, Decoded, Head, Measured};
-use rollcall_core::data::journal::record::{self, Entry, Record, Told};
-use rollcall_core::data::journal::segment::{Expected, Header, Scanned, Scanner, SegmentWriter};
-use rollcall_core::dns::answer::write_fault;
-use rollcall_core::dns::names::spell;
-use rollcall_core::dns::question::Fault;
-use rollcall_core::dns::{Answer, Meaning, Name, Question, Terms};
-use rollcall_core::hessian::Value;
-use rollcall_core::link::{
+use rollcall_core::cluster::link::{
     Advertised, Handshake, Hello, Identity, Meant, Protocols, Purpose, Roles, Secret,
 };
+use rollcall_core::data::journal::record::{self, Entry, Record, Told};
+use rollcall_core::data::journal::segment::{Expected, Header, Scanned, Scanner, SegmentWriter};
+use rollcall_core::encoding::hessian::Value;
 use rollcall_core::machine::Instant;
-use rollcall_core::message::{
+use rollcall_core::model::names::{DataInfoId, Interner, NodeId};
+use rollcall_core::model::version::DatumVersion;
+use rollcall_core::protocol::bolt::{self, Decoded, Head, Measured};
+use rollcall_core::protocol::dns::answer::write_fault;
+use rollcall_core::protocol::dns::names::spell;
+use rollcall_core::protocol::dns::question::Fault;
+use rollcall_core::protocol::dns::{Answer, Meaning, Name, Question, Terms};
+use rollcall_core::protocol::grpc::{self, Conversation, Heard};
+use rollcall_core::protocol::nacos::form::Beat;
+use rollcall_core::protocol::nacos::request::{Asked, Page, Said};
+use rollcall_core::protocol::nacos::{Form, Instance, Service, datagram, request};
+use rollcall_core::protocol::sofa::{
     PublisherRegister, PushResult, ReceivedConfigData, ReceivedData, RegisterResponse, Request,
     SyncConfigResponse, acknowledgement, cancel_address_request, configurator_register,
     publisher_register, subscriber_register, sync_config_request,
 };
-use rollcall_core::nacos::form::Beat;
-use rollcall_core::nacos::grpc::{self, Conversation, Heard};
-use rollcall_core::nacos::request::{Asked, Page, Said};
-use rollcall_core::nacos::{Form, Instance, Service, datagram, request};
-use rollcall_core::names::{DataInfoId, Interner, NodeId};
-use rollcall_core::tables::Seed;
-use rollcall_core::version::DatumVersion;
+use rollcall_core::support::tables::Seed;
 
 /// A stream of Bolt frames.
 pub fn bolt_frame(bytes: &[u8]) {

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use rollcall_core::cluster::slots::Counter;
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
-use rollcall_core::message::Boxes;
-use rollcall_core::names::{ConnectId, DataInfoId, RegisterId, Scope};
+use rollcall_core::model::names::{ConnectId, DataInfoId, RegisterId, Scope};
+use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::answer::{Answer, ReplyTo};
 use rollcall_core::session::request::{Declared, Request};
-use rollcall_core::slots::Counter;
 
 use super::library::{Library, Said};
 use super::rules::{Confirmed, List, Registration, Seen};

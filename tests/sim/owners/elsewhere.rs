@@ -5,14 +5,14 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use rollcall_core::bolt::{self, Decoded, Kind};
-use rollcall_core::centers::Center;
 use rollcall_core::client::{Client, Heard, Identity, Registration};
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Machine};
-use rollcall_core::message::Boxes;
 use rollcall_core::meta::MetaCommand;
-use rollcall_core::names::{ConnectId, CoreId, DataInfoId, Interner, Member, NodeId, Scope};
+use rollcall_core::meta::centers::Center;
+use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, Interner, Member, NodeId, Scope};
+use rollcall_core::protocol::bolt::{self, Decoded, Kind};
+use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::request::Request;
 use rollcall_core::session::{self, Event, Session, Told};
 

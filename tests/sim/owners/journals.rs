@@ -5,8 +5,8 @@ use rollcall_core::data::journal::{Former, Journal, Lane, Life, Operation};
 use rollcall_core::data::{Data, Effect, Event};
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Machine, Now};
-use rollcall_core::names::CoreId;
-use rollcall_core::version::DatumVersion;
+use rollcall_core::model::names::CoreId;
+use rollcall_core::model::version::DatumVersion;
 
 use super::meta::SLOTS;
 use super::nodes::World;

@@ -4,15 +4,15 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_core::bolt::{self, Decoded, Kind};
 use rollcall_core::client::{Client, Heard, Identity, Registration};
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
-use rollcall_core::message::Boxes;
-use rollcall_core::names::{DataInfoId, Interner, RegisterId};
+use rollcall_core::model::names::{DataInfoId, Interner, RegisterId};
+use rollcall_core::protocol::bolt::{self, Decoded, Kind};
+use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::answer::{Answer, ReplyTo};
 use rollcall_core::session::request::Request;
-use rollcall_core::tables::Seed;
+use rollcall_core::support::tables::Seed;
 
 use super::clients::Publisher;
 

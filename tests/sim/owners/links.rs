@@ -6,11 +6,11 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use rollcall_core::cluster::peer_message::Parcel;
+use rollcall_core::cluster::slots::Table;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
-use rollcall_core::names::{CoreId, Incarnation, NodeId};
-use rollcall_core::parcel::Parcel;
-use rollcall_core::slots::Table;
+use rollcall_core::model::names::{CoreId, Incarnation, NodeId};
 use rollcall_core::{data, session};
 
 use super::nodes::{World, id_of};

@@ -1,9 +1,10 @@
-//! What the control executor of a node does in its cluster, as `roles/src/cluster` has it: it follows the log, joins, says that it is there, and
+//! What the control executor of a node does in its cluster, as `roles/src/node/membership` has it: it follows the log, joins, says that it is there, and
 //! proposes what its owners report; as leader it says who is gone, and plans what changes next.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use rollcall_core::cluster::slots::{Change, Epoch, Table};
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterRefusal, ClusterState, Node, Outcome};
@@ -12,8 +13,7 @@ use rollcall_core::meta::drained;
 use rollcall_core::meta::leases::Leases;
 use rollcall_core::meta::planner::Planner;
 use rollcall_core::meta::reports::Reports;
-use rollcall_core::names::NodeId;
-use rollcall_core::slots::{Change, Epoch, Table};
+use rollcall_core::model::names::NodeId;
 
 use crate::model_log::ModelConsensus;
 
@@ -26,7 +26,7 @@ enum Purpose {
     Plan,
 }
 
-/// `Member` of `roles/src/cluster/member.rs`.
+/// `Member` of `roles/src/node/membership/member.rs`.
 pub(super) struct Member {
     consensus: ModelConsensus,
     /// As it wants to be listed.

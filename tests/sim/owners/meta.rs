@@ -3,11 +3,11 @@
 use std::cell::Ref;
 use std::time::Duration;
 
+use rollcall_core::cluster::slots::{SlotCount, Table};
 use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterId, ClusterState};
 use rollcall_core::meta::consensus::{Consensus, Proposal};
-use rollcall_core::names::{Incarnation, NodeId};
-use rollcall_core::slots::{SlotCount, Table};
+use rollcall_core::model::names::{Incarnation, NodeId};
 
 use super::nodes::{World, id_of};
 use crate::model_log::ModelLog;
@@ -23,7 +23,7 @@ pub(super) struct Meta {
 }
 
 impl Meta {
-    /// The cluster begins, as `roles/src/meta/boot.rs` has it.
+    /// The cluster begins, as `roles/src/meta/raft/boot.rs` has it.
     pub(super) fn founded() -> Self {
         let log = ModelLog::default();
         log.lead(NodeId(0));

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use rollcall_core::cluster::slots::plan::{self, Refill};
+use rollcall_core::cluster::slots::{Counter, Slot};
 use rollcall_core::machine::{Instant, Now};
-use rollcall_core::names::{CoreId, DataInfoId, NodeId, RegisterId};
-use rollcall_core::slots::plan::{self, Refill};
-use rollcall_core::slots::{Counter, Slot};
-use rollcall_core::tables::Seed;
+use rollcall_core::model::names::{CoreId, DataInfoId, NodeId, RegisterId};
+use rollcall_core::support::tables::Seed;
 
 use super::clients::{Client, Publisher, Subscriber, Wire};
 use super::elsewhere::Elsewhere;

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use rollcall_core::clients::Clients;
-use rollcall_core::copy::ToReplica;
+use rollcall_core::cluster::exchange::{Removal, ToData, ToSession};
+use rollcall_core::cluster::peer_message::{Content, Parcel};
+use rollcall_core::cluster::replication::ToReplica;
+use rollcall_core::cluster::resync::Declare;
+use rollcall_core::cluster::slots::{Counter, Level, Row, Table};
 use rollcall_core::data::{self, OwnerReport};
-use rollcall_core::declare::Declare;
-use rollcall_core::exchange::{Removal, ToData, ToSession};
 use rollcall_core::limits;
-use rollcall_core::names::{CoreId, NodeId};
-use rollcall_core::parcel::{Content, Parcel};
-use rollcall_core::slots::{Counter, Level, Row, Table};
+use rollcall_core::model::clients::Clients;
+use rollcall_core::model::names::{CoreId, NodeId};
 
 use super::nodes::{World, id_of, index_of};
 use super::processes::Heard;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use rollcall_core::cluster::slots::{Change, NodeState};
 use rollcall_core::meta::cluster::ClusterCommand;
 use rollcall_core::meta::{MetaCommand, Switch};
-use rollcall_core::slots::{Change, NodeState};
 
 use super::nodes::{World, id_of};
 

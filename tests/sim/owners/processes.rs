@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use rollcall_core::cluster::link::{Advertised, Roles};
+use rollcall_core::cluster::peer_message::{Content, Parcel};
+use rollcall_core::cluster::slots::Table;
 use rollcall_core::data::{self, Data};
-use rollcall_core::link::{Advertised, Roles};
 use rollcall_core::machine::{Instant, Machine};
 use rollcall_core::meta::cluster::Node;
-use rollcall_core::names::{self, CoreId, Incarnation, NodeId};
-use rollcall_core::parcel::{Content, Parcel};
+use rollcall_core::model::names::{self, CoreId, Incarnation, NodeId};
 use rollcall_core::session::{self, Session};
-use rollcall_core::slots::Table;
 
 use super::journals::{self, Left};
 use super::members::Member;

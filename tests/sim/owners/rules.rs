@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use rollcall_core::slots::Counter;
+use rollcall_core::cluster::slots::Counter;
 
 /// What a list shows of one registration: the client's version, and the number of the connection that said so.
 pub(super) type Word = (i64, u64);

@@ -2,13 +2,13 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use rollcall_core::bolt::{self, Decoded};
-use rollcall_core::message::ReceivedData;
-use rollcall_core::names::{ConnectId, DataInfoId};
+use rollcall_core::cluster::slots::Counter;
+use rollcall_core::model::names::{ConnectId, DataInfoId};
+use rollcall_core::protocol::bolt::{self, Decoded};
+use rollcall_core::protocol::sofa::ReceivedData;
 use rollcall_core::session::answer::{Answer, ReplyTo};
 use rollcall_core::session::request::Request;
 use rollcall_core::session::{self, EndedBy, Session};
-use rollcall_core::slots::Counter;
 
 use super::clients::{Wire, subscription, word_of};
 use super::meta::SLOTS;

@@ -2,8 +2,8 @@
 
 use crate::data::datums::DatumStore;
 use crate::limits;
-use crate::names::DataInfoId;
-use crate::publisher::Publisher;
+use crate::model::names::DataInfoId;
+use crate::model::publisher::Publisher;
 
 use super::record::Entry;
 use super::segment;

@@ -1,6 +1,6 @@
 //! The ceiling of the versions that a shard gives: on the medium before they are given, so that no later life gives one of them again.
 
-use crate::version::{DatumVersion, Reservation};
+use crate::model::version::{DatumVersion, Reservation};
 
 use super::live::Live;
 use super::record::Entry;

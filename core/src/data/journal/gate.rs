@@ -5,7 +5,7 @@
 
 use crate::limits;
 use crate::machine::Instant;
-use crate::version::DatumVersion;
+use crate::model::version::DatumVersion;
 
 use super::condition::{Condition, behind};
 use super::{Failure, Report};

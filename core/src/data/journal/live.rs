@@ -1,6 +1,6 @@
 //! The segment that changes are appended to, and what of it is where: in memory, in the kernel, on the medium.
 
-use crate::version::DatumVersion;
+use crate::model::version::DatumVersion;
 
 use super::record::Entry;
 use super::segment::{Header, SegmentWriter};

@@ -5,7 +5,7 @@
 use std::fmt;
 
 use super::segment::Header;
-use crate::names::{mix, unmix};
+use crate::model::names::{mix, unmix};
 
 const MANIFEST_MAGIC: [u8; 8] = *b"RLCLMAN\x97";
 const CURRENT_MAGIC: [u8; 8] = *b"RLCLCUR\x97";

@@ -12,13 +12,13 @@ use std::sync::Arc;
 
 use serde::Deserialize;
 
-pub use self::line::{Told, read};
-use crate::message::Boxes;
-use crate::names::{
+use crate::model::names::{
     Address, DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId, Interner, RegisterId, Uuid,
 };
-use crate::publisher::{Holder, Order, Publisher};
-use crate::version::DatumVersion;
+use crate::model::publisher::{Holder, Order, Publisher};
+use crate::model::version::DatumVersion;
+use crate::protocol::sofa::Boxes;
+pub use line::{Told, read};
 
 /// One line of the journal, as the owner of a datum writes it.
 #[derive(Clone, Copy, Debug)]
@@ -354,8 +354,8 @@ mod tests {
     use crate::data::journal::segment::FRAGMENT_HEAD_BYTES;
     use std::net::SocketAddr;
 
-    use crate::names::Name;
-    use crate::tables::Seed;
+    use crate::model::names::Name;
+    use crate::support::tables::Seed;
 
     /// These entries as one batch.
     fn encoded(entries: &[Entry<'_>]) -> Vec<u8> {

@@ -11,10 +11,10 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use super::record::{Published, Record, Service};
-use crate::names::{DataInfoId, Interner, RegisterId};
-use crate::publisher::Publisher;
-use crate::tables::{Seed, Table};
-use crate::version::DatumVersion;
+use crate::model::names::{DataInfoId, Interner, RegisterId};
+use crate::model::publisher::Publisher;
+use crate::model::version::DatumVersion;
+use crate::support::tables::{Seed, Table};
 
 /// A replay at work.
 #[derive(Debug)]

@@ -23,7 +23,7 @@ pub use header::{Expected, Header, HeaderError};
 pub use scanner::{Scanned, Scanner, Tail, Why};
 pub use writer::SegmentWriter;
 
-use crate::names::mix;
+use crate::model::names::mix;
 
 /// Bytes of a block. A damaged byte costs at most one; its head is a 2,700th of it.
 pub const BLOCK_BYTES: usize = 32 << 10;

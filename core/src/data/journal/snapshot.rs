@@ -5,8 +5,8 @@
 
 use crate::limits;
 use crate::machine::{Instant, Now};
-use crate::names::{Name, RegisterId};
-use crate::version::VersionClock;
+use crate::model::names::{Name, RegisterId};
+use crate::model::version::VersionClock;
 
 use super::condition::Condition;
 use super::live::Live;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use super::{Shard, closed, id, publisher, unregistered};
-use crate::exchange::{Denial, Removal, ToSession};
-use crate::names::{NodeId, RegisterId};
-use crate::publisher::{Order, Publisher};
-use crate::version::DatumVersion;
+use crate::cluster::exchange::{Denial, Removal, ToSession};
+use crate::model::names::{NodeId, RegisterId};
+use crate::model::publisher::{Order, Publisher};
+use crate::model::version::DatumVersion;
 
 /// What a session of this node says, on a connection with this stamp, at this time of its client.
 fn claim(node: u64, version: i64, timestamp: i64, stamp: u64, text: &str) -> Publisher {
@@ -91,7 +91,10 @@ fn the_next_claim_takes_the_place_in_the_same_change() {
     let new = claim(2, 2, 9, 9, "two");
     shard.put(claim(1, 2, 5, 5, "two, too"));
     shard.put(claim(2, 2, 9, 9, "two"));
-    shard.interest(super::SESSION, crate::version::DatumVersion::NOTHING_KNOWN);
+    shard.interest(
+        super::SESSION,
+        crate::model::version::DatumVersion::NOTHING_KNOWN,
+    );
     shard.turn();
 
     shard.remove("a", ended(&new));

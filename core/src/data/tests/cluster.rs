@@ -8,21 +8,23 @@ mod invalid;
 mod sessions;
 
 use super::{id, order, publisher};
+use crate::cluster::digest::{Digest, Digests};
+use crate::cluster::exchange::{Removal, ToData, ToSession, Token};
+use crate::cluster::link::Roles;
+use crate::cluster::peer_message::{Content, Parcel};
+use crate::cluster::resync::Declare;
+use crate::cluster::slots::{
+    Epoch, Follower, Keeper, Kept, Node, NodeState, Row, SessionNode, Slot, Table,
+};
 use crate::data::journal::Journal;
 use crate::data::journal::replay::ReplayedService;
 use crate::data::{Data, Effect, Event, OwnerReport, Place};
-use crate::declare::Declare;
-use crate::digest::{Digest, Digests};
-use crate::exchange::{Removal, ToData, ToSession, Token};
 use crate::limits;
-use crate::link::Roles;
 use crate::machine::{Instant, Machine, Now};
-use crate::names::{CoreId, Incarnation, Member, NodeId, RegisterId};
-use crate::parcel::{Content, Parcel};
-use crate::publisher::{Holder, Publisher};
-use crate::slots::{Epoch, Follower, Keeper, Kept, Node, NodeState, Row, SessionNode, Slot, Table};
-use crate::tables::Seed;
-use crate::version::DatumVersion;
+use crate::model::names::{CoreId, Incarnation, Member, NodeId, RegisterId};
+use crate::model::publisher::{Holder, Publisher};
+use crate::model::version::DatumVersion;
+use crate::support::tables::Seed;
 
 const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);

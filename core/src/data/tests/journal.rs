@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::*;
-use crate::clients::Clients;
 use crate::data::Report;
 use crate::data::journal::manifest::Manifest;
 use crate::data::journal::replay::{Replay, Replayed};
 use crate::data::journal::segment::{Expected, Scanned, Scanner, Tail};
 use crate::data::journal::{Durability, Failure, File, Former, Lane, Life, Operation};
-use crate::names::Interner;
+use crate::model::clients::Clients;
+use crate::model::names::Interner;
 
 /// What is in the kernel, and what is on the medium.
 #[derive(Clone)]

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::{SESSION, Shard, closed, publisher, unregistered};
-use crate::exchange::{Change, ToSession};
+use crate::cluster::exchange::{Change, ToSession};
 use crate::limits::PROTECT;
-use crate::version::DatumVersion;
+use crate::model::version::DatumVersion;
 
 const MS: Duration = Duration::from_millis(1);
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use super::journal::{BOOT, Disk, Node, now};
 use super::{closed, publisher};
-use crate::clients::Clients;
 use crate::data::journal::Durability;
 use crate::data::{Event, Report};
 use crate::limits;
+use crate::model::clients::Clients;
 
 #[test]
 fn a_killed_node_serves_the_same_lists_under_the_same_versions() {

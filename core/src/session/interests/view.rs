@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::exchange::Change;
+use crate::cluster::exchange::Change;
 use crate::limits;
-use crate::message::received_data;
 use crate::meta::MetaState;
-use crate::nacos::{Settings, Worlds, service_info};
-use crate::names::{DataInfoId, Name};
-use crate::plain;
-use crate::publisher::{Publisher, Publishers, Zone};
+use crate::model::names::{DataInfoId, Name};
+use crate::model::publisher::{Publisher, Publishers, Zone};
+use crate::model::version::DatumVersion;
+use crate::protocol::json;
+use crate::protocol::nacos::{Settings, Worlds, service_info};
+use crate::protocol::sofa::received_data;
 use crate::session::lane::Slice;
-use crate::version::DatumVersion;
 
 /// The session's copy of a datum.
 #[derive(Debug)]
@@ -104,7 +104,7 @@ impl View {
             Slice::Plain => {
                 let publishers = self.publishers.iter().map(Arc::as_ref);
                 let seen = publishers.filter(|it| worlds.show(&it.register_id, false));
-                plain::encode(service, self.version, seen)
+                json::encode(service, self.version, seen)
             }
             Slice::Nothing | Slice::Config => encode_zones(std::iter::empty(), worlds),
         })
@@ -124,7 +124,7 @@ fn encode_zones<'a>(zones: impl Iterator<Item = &'a Zone> + Clone, worlds: World
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::names::RegisterId;
+    use crate::model::names::RegisterId;
 
     const BEGUN: DatumVersion = DatumVersion::new(7);
     const CHANGED: DatumVersion = DatumVersion::new(8);

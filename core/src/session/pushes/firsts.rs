@@ -5,9 +5,9 @@
 use ahash::RandomState;
 use hashbrown::HashTable;
 
-use crate::names::DataInfoId;
+use crate::model::names::DataInfoId;
 use crate::session::index::{ConnectionIndex, GroupIndex};
-use crate::tables::Seed;
+use crate::support::tables::Seed;
 
 /// They lie in so many tables, which grow one by one: twenty million moved at once would hold the core up for a third of a second.
 const TABLES: usize = 256;

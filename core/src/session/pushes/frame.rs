@@ -4,13 +4,13 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 
-use crate::bolt::{FrameError, Head, Protocol, Shared};
 use crate::limits;
-use crate::message::{received_config_data, received_data};
-use crate::names::{DataInfoId, RegisterId};
+use crate::model::names::{DataInfoId, RegisterId};
+use crate::model::version::DatumVersion;
+use crate::protocol::bolt::{FrameError, Head, Protocol, Shared};
+use crate::protocol::sofa::{received_config_data, received_data};
 use crate::session::index::{ConnectionIndex, Index};
 use crate::session::lane::Slice;
-use crate::version::DatumVersion;
 
 use super::Pushes;
 use super::TopicKey;

@@ -3,10 +3,10 @@
 use smallvec::SmallVec;
 
 use crate::machine::Instant;
-use crate::names::{Name, RegisterId, Scope};
+use crate::model::names::{Name, RegisterId, Scope};
+use crate::model::version::DatumVersion;
 use crate::session::chain::{Chain, Link, Linked};
 use crate::session::index::{ConnectionIndex, GroupIndex, PushIndex, TopicIndex};
-use crate::version::DatumVersion;
 
 use super::seats::Seat;
 use super::subscriber::Subscriber;

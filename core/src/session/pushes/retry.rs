@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::limits;
 use crate::machine::Instant;
-use crate::names::ConnectId;
+use crate::model::names::ConnectId;
 use crate::session::connections::Connections;
 use crate::session::in_flight::Sending;
 use crate::session::index::{ConnectionIndex, GroupIndex, Index};
@@ -118,13 +118,13 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::budget::Share;
     use crate::machine::Now;
-    use crate::names::{CoreId, DataInfoId, Name, RegisterId, Scope};
+    use crate::model::names::{CoreId, DataInfoId, Name, RegisterId, Scope};
+    use crate::model::version::DatumVersion;
     use crate::session::lane::Slice;
     use crate::session::pushes::{Need, Seat, Subscriber, TopicKey};
-    use crate::tables::Seed;
-    use crate::version::DatumVersion;
+    use crate::support::budget::Share;
+    use crate::support::tables::Seed;
 
     const PUSHES: usize = 100_000;
     const CONNECT_ID: ConnectId = ConnectId {

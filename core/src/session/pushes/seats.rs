@@ -2,7 +2,7 @@
 
 use crate::limits;
 use crate::machine::Instant;
-use crate::names::{DataInfoId, Name, RegisterId, Scope};
+use crate::model::names::{DataInfoId, Name, RegisterId, Scope};
 use crate::session::connections::Connections;
 use crate::session::index::{ConnectionIndex, GroupIndex, Index, TopicIndex};
 use crate::session::lane::Slice;

@@ -2,9 +2,9 @@
 
 use std::num::NonZeroU64;
 
-use crate::memory;
-use crate::names::{Name, RegisterId};
-use crate::version::DatumVersion;
+use crate::model::memory;
+use crate::model::names::{Name, RegisterId};
+use crate::model::version::DatumVersion;
 
 /// One subscriber or configurator.
 #[derive(Clone, Debug)]

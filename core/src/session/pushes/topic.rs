@@ -5,12 +5,12 @@ use std::rc::Rc;
 use serde::{Deserialize, Serialize};
 
 use crate::machine::Instant;
-use crate::memory;
-use crate::names::DataInfoId;
+use crate::model::memory;
+use crate::model::names::DataInfoId;
+use crate::model::version::DatumVersion;
 use crate::session::chain::{Chain, Link, Linked};
 use crate::session::index::{GroupIndex, TopicIndex};
 use crate::session::lane::Slice;
-use crate::version::DatumVersion;
 
 use super::body::Body;
 

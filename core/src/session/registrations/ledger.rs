@@ -10,17 +10,17 @@ use std::sync::Arc;
 
 use ahash::RandomState;
 
-use crate::budget::Share;
-use crate::clients::Clients;
-use crate::exchange::Token;
+use crate::cluster::exchange::Token;
 use crate::limits;
-use crate::names::{ConnectId, DataInfoId, RegisterId};
-use crate::publisher::{Holder, Order, Publisher};
+use crate::model::clients::Clients;
+use crate::model::names::{ConnectId, DataInfoId, RegisterId};
+use crate::model::publisher::{Holder, Order, Publisher};
 use crate::session::lane::Tally;
 use crate::session::refusal::Refusal;
 use crate::session::roster::Roster;
-use crate::sets::SmallSet;
-use crate::tables::{Seed, Table};
+use crate::support::budget::Share;
+use crate::support::sets::SmallSet;
+use crate::support::tables::{Seed, Table};
 
 use super::service::{Registration, Service};
 

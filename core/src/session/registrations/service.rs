@@ -7,10 +7,10 @@ use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 use thin_vec::ThinVec;
 
-use crate::exchange::Token;
+use crate::cluster::exchange::Token;
 use crate::limits;
-use crate::names::{ConnectId, DataInfoId, RegisterId};
-use crate::publisher::Publisher;
+use crate::model::names::{ConnectId, DataInfoId, RegisterId};
+use crate::model::publisher::Publisher;
 use crate::session::refusal::Refusal;
 
 /// One registration id of one service. Small, for every registration looks for one that nobody has looked at for long: two share a cache line.

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use slab::Slab;
 
-use crate::exchange::{Removal, Token};
+use crate::cluster::exchange::{Removal, Token};
 use crate::limits;
 use crate::machine::Instant;
-use crate::names::{DataInfoId, RegisterId};
-use crate::publisher::Publisher;
+use crate::model::names::{DataInfoId, RegisterId};
+use crate::model::publisher::Publisher;
 
 use super::{Tally, Waiting};
 

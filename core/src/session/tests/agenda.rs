@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::node::{Node, Push, ZONE, declared};
-use crate::names::{ConnectId, Scope};
+use crate::model::names::{ConnectId, Scope};
 use crate::session::request::Request;
 
 /// A service with a thousand subscribers that changes with every turn, and whose pushes are acknowledged one turn late.

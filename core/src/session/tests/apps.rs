@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 
 use super::node::{Node, ZONE, declared, taken};
-use crate::clients::Clients;
-use crate::message::Boxes;
 use crate::meta::{MetaCommand, OffApp, OffClient};
-use crate::names::{ConnectId, Scope};
+use crate::model::clients::Clients;
+use crate::model::names::{ConnectId, Scope};
+use crate::protocol::sofa::Boxes;
 use crate::query::Order;
 use crate::session::request::{Declared, Request};
 use crate::session::{EndedBy, Event};

@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use super::node::{Node, Push, ZONE, service};
-use crate::budget::Budget;
-use crate::centers::Center;
 use crate::limits;
+use crate::meta::centers::Center;
 use crate::meta::{MetaCommand, OffClient};
-use crate::names::{ConnectId, Scope};
+use crate::model::names::{ConnectId, Scope};
+use crate::model::version::DatumVersion;
 use crate::session::answer::Answer;
 use crate::session::request::Request;
 use crate::session::{EndedBy, Event, Rules, Told};
-use crate::version::DatumVersion;
+use crate::support::budget::Budget;
 
-const OWN: &str = crate::names::DEFAULT_DATA_CENTER;
+const OWN: &str = crate::model::names::DEFAULT_DATA_CENTER;
 
 /// Operators name this center, or take it back.
 fn name(node: &mut Node, center: &str, is_there: bool) {

@@ -1,7 +1,7 @@
 //! Subscribers that come, go and come again while pushes are on their way.
 
 use super::node::Node;
-use crate::names::Scope;
+use crate::model::names::Scope;
 
 #[test]
 fn a_group_that_left_takes_its_push_with_it() {

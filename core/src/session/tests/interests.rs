@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::node::Node;
-use crate::exchange::ToData;
+use crate::cluster::exchange::ToData;
 use crate::limits;
 use crate::session::{EndedBy, Rules};
 

@@ -2,8 +2,8 @@
 
 use super::node::{Node, ZONE, declared, service};
 use crate::limits;
-use crate::message::Boxes;
-use crate::names::{ConnectId, CoreId, Scope};
+use crate::model::names::{ConnectId, CoreId, Scope};
+use crate::protocol::sofa::Boxes;
 use crate::session::request::Request;
 use crate::session::{EndedBy, Event};
 

@@ -5,22 +5,22 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::bolt::{self, Decoded, Protocol};
 use crate::data::journal::Journal;
 use crate::data::journal::replay::ReplayedService;
 use crate::data::{self, Data};
 use crate::limits;
 use crate::machine::{Instant, Machine, Now};
-use crate::message::{Boxes, ReceivedConfigData, ReceivedData, received_config_data};
-use crate::names::{ConnectId, CoreId, DataInfoId, Member, Name, NodeId, RegisterId, Scope};
-use crate::publisher::{Holder, Order, Publisher};
+use crate::model::names::{ConnectId, CoreId, DataInfoId, Member, Name, NodeId, RegisterId, Scope};
+use crate::model::publisher::{Holder, Order, Publisher};
+use crate::model::version::DatumVersion;
+use crate::protocol::bolt::{self, Decoded, Protocol};
+use crate::protocol::sofa::{Boxes, ReceivedConfigData, ReceivedData, received_config_data};
 use crate::session::answer::{Answer, Kind, ReplyTo};
 use crate::session::lane::{Lane, ToSocket};
 use crate::session::request::{Declared, Request};
 use crate::session::{Effect, EndedBy, Event, Place, Rules, Session};
 use crate::stats::Stats;
-use crate::tables::Seed;
-use crate::version::DatumVersion;
+use crate::support::tables::Seed;
 
 /// The zone of everybody who names no other.
 pub(super) const ZONE: &str = "zone-a";
@@ -45,7 +45,7 @@ pub(super) struct Node {
     pub(super) resumed: Vec<ConnectId>,
     /// What it wants to be told by other data centers.
     pub(super) followed: BTreeSet<(Name, DataInfoId)>,
-    pub(super) to_owners: Vec<crate::exchange::ToData>,
+    pub(super) to_owners: Vec<crate::cluster::exchange::ToData>,
     /// How many bodies went from core to core.
     pub(super) bodies_sent: usize,
     /// How long the last push was.
@@ -498,7 +498,7 @@ impl Node {
     }
 
     /// Home and owner are one core.
-    pub(super) fn tell_data(&mut self, session: Member, message: crate::exchange::ToData) {
+    pub(super) fn tell_data(&mut self, session: Member, message: crate::cluster::exchange::ToData) {
         let mut out = Vec::new();
         let event = data::Event::FromSession { session, message };
         self.datas[session.core.index()].handle(self.now, event, &mut out);

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::node::{Node, service, taken};
-use crate::clients::Clients;
 use crate::meta::{Blacklist, MetaCommand, MetaState, OffClient, Switch};
+use crate::model::clients::Clients;
 use crate::query::Order;
 use crate::session::{EndedBy, Event};
 

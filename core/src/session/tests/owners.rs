@@ -163,10 +163,10 @@ fn notices_that_do_not_fit_cost_one_question() {
     node.publish(client, "s", 1, "one");
     node.owner_is_mute = false;
     node.owner_is_silent = true;
-    let notice = |from: u64| crate::exchange::ToSession::Notice {
+    let notice = |from: u64| crate::cluster::exchange::ToSession::Notice {
         data_info_id: super::node::service("s"),
-        from: crate::version::DatumVersion::new(from),
-        to: crate::version::DatumVersion::new(from + 1),
+        from: crate::model::version::DatumVersion::new(from),
+        to: crate::model::version::DatumVersion::new(from + 1),
         changes: std::sync::Arc::new([]),
     };
     node.to_owners.clear();

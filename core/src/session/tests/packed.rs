@@ -1,7 +1,7 @@
 //! Lists for clients that take them packed, beside those that do not.
 
 use super::node::{Node, ZONE, declared};
-use crate::names::{ConnectId, Scope};
+use crate::model::names::{ConnectId, Scope};
 use crate::session::request::Request;
 
 fn subscribe(node: &mut Node, on: ConnectId, scope: Scope, takes_packed: bool) {

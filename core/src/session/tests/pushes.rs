@@ -3,10 +3,10 @@
 use bytes::Bytes;
 
 use super::node::{Node, ZONE, service};
-use crate::names::{CoreId, Scope};
+use crate::model::names::{CoreId, Scope};
+use crate::model::version::DatumVersion;
 use crate::session::lane::{Lane, Slice, ToSocket};
 use crate::session::{EndedBy, Event};
-use crate::version::DatumVersion;
 
 #[test]
 fn a_subscriber_of_what_nobody_published_gets_an_empty_list_at_version_1() {
@@ -106,7 +106,7 @@ fn changes_of_one_turn_cost_one_push() {
         let units: Vec<u16> = format!("{index:03}").encode_utf16().collect();
         let request = crate::session::request::Request::Publisher {
             declared: super::node::declared("s", &format!("pub-{index:03}"), 1, ZONE),
-            boxes: Some(crate::message::Boxes::from_utf16([units.as_slice()])),
+            boxes: Some(crate::protocol::sofa::Boxes::from_utf16([units.as_slice()])),
         };
         node.ask(publisher, request);
     }
@@ -388,7 +388,7 @@ fn a_list_that_no_frame_can_carry_is_counted_and_the_next_version_goes_out() {
     assert!(node.sent().is_empty());
     let stats = node.stats();
     assert_eq!((stats.pushes_too_long, stats.pushes_in_flight), (1, 0));
-    let nobody = crate::message::received_data::encode_body(std::iter::empty::<(
+    let nobody = crate::protocol::sofa::received_data::encode_body(std::iter::empty::<(
         &str,
         std::iter::Empty<_>,
     )>());

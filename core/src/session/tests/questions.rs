@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::node::{Node, ZONE, service};
-use crate::clients::Clients;
 use crate::limits;
-use crate::names::ConnectId;
+use crate::model::clients::Clients;
+use crate::model::names::ConnectId;
 use crate::query::{
     Answer, Counts, Cursor, DataInfoIdRow, HeldPublisher, Order, Query, Selection, Slice,
 };

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use super::node::{Node, ZONE, declared, taken};
-use crate::budget::Budget;
 use crate::limits;
-use crate::names::{DataInfoId, Member, Scope};
+use crate::model::names::{DataInfoId, Member, Scope};
 use crate::session::answer::{Answer, Kind};
 use crate::session::request::Request;
 use crate::session::{EndedBy, Refusal, Rules};
+use crate::support::budget::Budget;
 
 fn refusal(answer: &Answer) -> &Refusal {
     match answer {
@@ -489,7 +489,7 @@ fn a_connection_at_its_limit_may_still_change_what_it_has() {
     for index in 0..crate::limits::REGISTRATIONS_PER_CONNECTION_MAX {
         let request = Request::Publisher {
             declared: declared("s", &format!("pub-{index}"), 1, ZONE),
-            boxes: Some(crate::message::Boxes::default()),
+            boxes: Some(crate::protocol::sofa::Boxes::default()),
         };
         node.ask(client, request);
         node.answers.clear();

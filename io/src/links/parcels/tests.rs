@@ -4,13 +4,13 @@ use std::cell::Cell;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use rollcall_core::exchange::{ToData, ToSession, Token};
-use rollcall_core::link::{Hello, Reason};
-use rollcall_core::names::{DataInfoId, Incarnation, RegisterId};
-use rollcall_core::parcel::Content;
-use rollcall_core::publisher::{Holder, Order, Publisher};
-use rollcall_core::slots::{Counter, Epoch, Slot};
-use rollcall_core::version::DatumVersion;
+use rollcall_core::cluster::exchange::{ToData, ToSession, Token};
+use rollcall_core::cluster::link::{Hello, Reason};
+use rollcall_core::cluster::peer_message::Content;
+use rollcall_core::cluster::slots::{Counter, Epoch, Slot};
+use rollcall_core::model::names::{DataInfoId, Incarnation, RegisterId};
+use rollcall_core::model::publisher::{Holder, Order, Publisher};
+use rollcall_core::model::version::DatumVersion;
 
 use super::super::Door;
 use super::super::tests::{SECRET, identity, run, secret, until};

@@ -170,9 +170,9 @@ mod tests {
 
     use ::tokio::runtime::Builder;
     use ::tokio::task::yield_now;
-    use rollcall_core::bolt::{Decoded, Head, Protocol, decode};
-    use rollcall_core::message::received_data::{self, Prefix};
-    use rollcall_core::names::{DataInfoId, Scope};
+    use rollcall_core::model::names::{DataInfoId, Scope};
+    use rollcall_core::protocol::bolt::{Decoded, Head, Protocol, decode};
+    use rollcall_core::protocol::sofa::received_data::{self, Prefix};
 
     use super::super::Client;
     use super::*;

@@ -5,8 +5,8 @@ use rollcall_core::meta::Switch;
 use rollcall_io::http::Urgency;
 
 use super::{Change, Endpoint, Route, Turn, change, get, vital};
+use crate::admin::console::{Deed, File, Page};
 use crate::admin::reply::Makes;
-use crate::console::{Deed, File, Page};
 
 const fn page(path: &'static str, page: Page) -> Route {
     get(path, Makes::Anything, Endpoint::Console(page))

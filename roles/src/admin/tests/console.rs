@@ -1,7 +1,7 @@
 //! What browsers are shown, and what they may do.
 
-use rollcall_core::access::{Key, Power};
-use rollcall_core::link::Secret;
+use rollcall_core::auth::{Key, Power};
+use rollcall_core::cluster::link::Secret;
 use rollcall_core::meta::MetaCommand;
 use rollcall_core::query::DatumRow;
 

@@ -3,7 +3,7 @@
 use rollcall_core::limits;
 use rollcall_core::query::PublisherRow;
 
-use super::super::data;
+use super::super::api::data;
 use super::*;
 
 const QUERY: &str = "/digest/datum/query?dataId=com.example.golden.Echo&group=DEFAULT_GROUP&instanceId=DEFAULT_INSTANCE_ID";

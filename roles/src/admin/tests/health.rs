@@ -1,9 +1,9 @@
 //! Health and readiness by role and phase.
 
-use rollcall_core::names::NodeId;
+use rollcall_core::model::names::NodeId;
 
 use super::*;
-use crate::meta::Health;
+use crate::meta::raft::Health;
 
 #[test]
 fn a_node_at_work_answers_as_the_original() {

@@ -182,7 +182,7 @@ fn whoever_gives_no_orders_learns_no_id_by_which_a_registration_can_be_taken_bac
 
         let near = near.json();
         let mut veiled = near.clone();
-        crate::admin::json::veil(&mut veiled);
+        crate::admin::api::json::veil(&mut veiled);
         assert_eq!(far.json(), veiled);
         assert_ne!(far.json(), near);
     }
@@ -191,7 +191,8 @@ fn whoever_gives_no_orders_learns_no_id_by_which_a_registration_can_be_taken_bac
 #[test]
 fn whoever_merely_operates_makes_no_key_by_another_name() {
     let node = golden();
-    let root = rollcall_core::link::Secret::new(b"what only the nodes know").expect("long enough");
+    let root = rollcall_core::cluster::link::Secret::new(b"what only the nodes know")
+        .expect("long enough");
     let key = Key::new(Vec::new(), Vec::new(), Power::Operate, 1);
     let secret = key.secret(&root, "clerk");
     let put = rollcall_core::meta::MetaCommand::Put {

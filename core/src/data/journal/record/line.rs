@@ -12,12 +12,12 @@ use bincode::Options;
 use serde::de::{DeserializeSeed, Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-pub use self::told::Told;
 use super::{Id, Origin, Published, Record, RecordError, Service};
-use crate::edit::{Before, Edit};
+use crate::encoding::delta::{Before, Edit};
 use crate::limits::JOURNAL_RECORD_BYTES_MAX;
-use crate::message::Boxes;
-use crate::version::DatumVersion;
+use crate::model::version::DatumVersion;
+use crate::protocol::sofa::Boxes;
+pub use told::Told;
 
 /// [`Record`], with nothing where something is as before. [`Told`] writes it.
 #[derive(Deserialize)]

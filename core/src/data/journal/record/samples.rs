@@ -2,9 +2,9 @@
 
 use std::net::{Ipv6Addr, SocketAddr};
 
-use crate::message::Boxes;
-use crate::names::{DataInfoId, RegisterId};
-use crate::publisher::{Holder, Order, Publisher};
+use crate::model::names::{DataInfoId, RegisterId};
+use crate::model::publisher::{Holder, Order, Publisher};
+use crate::protocol::sofa::Boxes;
 
 /// SplitMix64: the same numbers from the same seed, everywhere.
 pub(crate) struct Random(pub(crate) u64);
@@ -12,7 +12,7 @@ pub(crate) struct Random(pub(crate) u64);
 impl Random {
     pub(crate) fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        crate::names::mix(self.0)
+        crate::model::names::mix(self.0)
     }
 
     /// A number below this one; 0 if there is none.

@@ -8,8 +8,8 @@ mod limits;
 use super::*;
 use crate::data::journal::record::samples::{self, Random};
 use crate::data::journal::record::{Entry, Record};
-use crate::publisher::Publisher;
-use crate::version::DatumVersion;
+use crate::model::publisher::Publisher;
+use crate::model::version::DatumVersion;
 
 const MUTATIONS: usize = 10_000;
 const MUTATIONS_PER_SEGMENT: usize = 250;

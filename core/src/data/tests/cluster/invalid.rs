@@ -1,9 +1,9 @@
 //! Well-formed peer messages with values that no correct node sends.
 
 use super::*;
-use crate::copy::{CopiedClaim, CopiedRegistration, Position, Step, ToReplica};
-use crate::declare::Shown;
-use crate::names::DataInfoId;
+use crate::cluster::replication::{CopiedClaim, CopiedRegistration, Position, Step, ToReplica};
+use crate::cluster::resync::Shown;
+use crate::model::names::DataInfoId;
 
 /// A service in the slot that the service `s` is not in.
 fn in_other_slot(nodes: &Nodes) -> DataInfoId {

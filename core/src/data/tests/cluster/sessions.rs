@@ -76,7 +76,6 @@ fn what_a_dead_session_says_is_refused() {
     nodes.deliver();
 
     assert!(nodes.stored(A).is_empty());
-    assert_eq!(nodes.refused, 1);
 }
 
 #[test]

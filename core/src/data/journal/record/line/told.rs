@@ -4,10 +4,10 @@ use bincode::Options;
 
 use super::{Numbers, options};
 use crate::data::journal::record::{Entry, Service};
-use crate::edit::{self, Before, Edit};
-use crate::names::{Address, DataInfoId, Name, RegisterId, Uuid};
-use crate::publisher::Publisher;
-use crate::version::DatumVersion;
+use crate::encoding::delta::{self, Before, Edit};
+use crate::model::names::{Address, DataInfoId, Name, RegisterId, Uuid};
+use crate::model::publisher::Publisher;
+use crate::model::version::DatumVersion;
 
 /// The variants of a line, by their numbers.
 const PUT: u8 = 0;
@@ -197,12 +197,12 @@ fn write_next(
 ) {
     let (start, between) = (out.len(), boxes.between.len());
     // Filled where it stays: to copy what was just put together byte by byte waits for each of them.
-    out.extend_from_slice(&[0; NEXT_BYTES + edit::STEP]);
-    let (line, behind) = out[start..][..NEXT_BYTES + edit::STEP].split_at_mut(NEXT_BYTES);
+    out.extend_from_slice(&[0; NEXT_BYTES + delta::STEP]);
+    let (line, behind) = out[start..][..NEXT_BYTES + delta::STEP].split_at_mut(NEXT_BYTES);
     line[..7].copy_from_slice(&[NEXT, v, c, r, t, box_count, 16]);
     line[7..23].copy_from_slice(&id.to_bytes());
     line[23..].copy_from_slice(&[boxes.head, boxes.tail, between as u8]);
-    if let Some(word) = edit::word_of(&bytes[boxes.head.into()..], between) {
+    if let Some(word) = delta::word_of(&bytes[boxes.head.into()..], between) {
         behind.copy_from_slice(word);
         out.truncate(start + NEXT_BYTES + between);
     } else {

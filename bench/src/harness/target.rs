@@ -1,0 +1,649 @@
+//! What is measured: a server process of our own making, or one that runs already.
+
+mod start;
+
+use std::io::{self, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use clap::ValueEnum;
+use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal};
+use tempfile::TempDir;
+
+use crate::args::Common;
+use crate::harness::clients::Address;
+use crate::harness::host::Seats;
+use crate::harness::process;
+use crate::peers::server;
+
+pub(crate) use start::Start;
+
+/// How long a server may take to say that it listens.
+const START_MAX: Duration = Duration::from_secs(30);
+/// What clients may register: all of `box`, which is more than a node allows by itself on a host that just has room for it.
+const REGISTERED_BYTES_MAX: u64 = 14 << 30;
+/// Bytes of an answer that are read at a time.
+const ANSWER_PIECE: usize = 64 << 10;
+
+/// What can be started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Kind {
+    /// The product.
+    Rollcall,
+    /// The product without its journal: what the journal costs.
+    #[value(name = "rollcall-unjournaled")]
+    Unjournaled,
+    /// The product on its epoll fallback runtime.
+    #[value(name = "rollcall-epoll")]
+    Epoll,
+    /// Another build of the product, `ROLLCALL_OTHER`: what a change of it did.
+    Other,
+    /// The product, spoken to with TLS.
+    #[value(name = "rollcall-tls")]
+    Sealed,
+    /// The product, spoken to by Nacos clients.
+    #[value(name = "rollcall-nacos")]
+    ForNacos,
+    /// The product, followed over plain HTTP.
+    #[value(name = "rollcall-sse")]
+    ForWatchers,
+    /// The product, asked by DNS.
+    #[value(name = "rollcall-dns")]
+    ForDns,
+    /// Sends datagrams back as they came, in the batches of the product: only what the kernel must do for an answer.
+    Echo,
+    /// Only what the kernel must do for a fan-out: batched sends of a ready frame.
+    Floor,
+    /// The same, and reading the acknowledgements that this protocol's clients send.
+    #[value(name = "floor+acks")]
+    FloorAcks,
+    /// Decodes the frame of a registration and answers it, nothing else.
+    Toy,
+    /// Redis, publish and subscribe.
+    Redis,
+    /// NATS.
+    Nats,
+    /// etcd, one member, through its JSON gateway.
+    Etcd,
+    /// ZooKeeper, one server.
+    Zookeeper,
+    /// r-nacos, one node, by the gRPC protocol of Nacos.
+    Rnacos,
+    /// SOFARegistry, whose protocol is ours.
+    Sofaregistry,
+}
+
+impl Kind {
+    /// Its name on the command line and in tables.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Rollcall => "rollcall",
+            Self::Unjournaled => "rollcall-unjournaled",
+            Self::Epoll => "rollcall-epoll",
+            Self::Other => "other",
+            Self::Sealed => "rollcall-tls",
+            Self::ForNacos => "rollcall-nacos",
+            Self::ForWatchers => "rollcall-sse",
+            Self::ForDns => "rollcall-dns",
+            Self::Echo => "echo",
+            Self::Floor => "floor",
+            Self::FloorAcks => "floor+acks",
+            Self::Toy => "toy",
+            Self::Redis => "redis",
+            Self::Nats => "nats",
+            Self::Etcd => "etcd",
+            Self::Zookeeper => "zookeeper",
+            Self::Rnacos => "rnacos",
+            Self::Sofaregistry => "sofaregistry",
+        }
+    }
+
+    /// Whether others made it: `bench/peers` installs and starts it.
+    pub(crate) fn is_peer(self) -> bool {
+        matches!(
+            self,
+            Self::Redis
+                | Self::Nats
+                | Self::Etcd
+                | Self::Zookeeper
+                | Self::Rnacos
+                | Self::Sofaregistry
+        )
+    }
+
+    /// Whether its clients speak the protocol of Rollcall, so that every scenario can measure it.
+    pub(crate) fn speaks_bolt(self) -> bool {
+        let is_asked_otherwise = matches!(
+            self,
+            Self::ForNacos | Self::ForWatchers | Self::ForDns | Self::Echo
+        );
+        !self.is_peer() && !is_asked_otherwise || self == Self::Sofaregistry
+    }
+
+    /// Whether its clients acknowledge pushes.
+    pub(crate) fn is_acknowledged(self) -> bool {
+        self != Self::Floor
+    }
+
+    /// Whether its pushes name the subscriber they are for; a yardstick sends one frame to all.
+    pub(crate) fn names_subscribers(self) -> bool {
+        matches!(
+            self,
+            Self::Rollcall
+                | Self::Epoll
+                | Self::Sealed
+                | Self::Unjournaled
+                | Self::Other
+                | Self::Sofaregistry
+        )
+    }
+
+    /// Whether the protocol, as it serves it, leaves open what Rollcall promises: that no registration is refused, that every later list has
+    /// one that was answered, and that no push repeats what the last one showed.
+    pub(crate) fn promises_less(self) -> bool {
+        self == Self::Sofaregistry
+    }
+
+    /// Whether it refuses loopback and so runs in a network of its own.
+    pub(crate) fn has_own_network(self) -> bool {
+        self == Self::Sofaregistry
+    }
+
+    /// What a change brings its subscribers.
+    pub(crate) fn delivers(self) -> &'static str {
+        match self {
+            Self::Zookeeper => "notice, then a read",
+            _ => "value",
+        }
+    }
+
+    /// What becomes of a value that was published.
+    pub(crate) fn keeps(self) -> &'static str {
+        match self {
+            Self::Rollcall
+            | Self::Epoll
+            | Self::Sealed
+            | Self::Other
+            | Self::ForNacos
+            | Self::ForWatchers
+            | Self::ForDns => "journaled",
+            Self::Unjournaled | Self::Rnacos | Self::Sofaregistry => "in memory",
+            Self::Etcd | Self::Zookeeper => "durable",
+            _ => "not kept",
+        }
+    }
+}
+
+/// A server to measure; ends with this value if it was started here.
+#[derive(Debug)]
+pub(crate) struct Target {
+    /// What it is.
+    pub(crate) kind: Kind,
+    /// Its name in tables.
+    pub(crate) name: String,
+    /// Where its clients connect.
+    pub(crate) address: Address,
+    /// Where it tells its metrics, if it does.
+    http: Option<SocketAddr>,
+    /// The port at which Nacos clients speak HTTP, if they do.
+    nacos_http: Option<u16>,
+    process: Option<Server>,
+    data: Option<TempDir>,
+}
+
+impl Target {
+    /// The server to measure, then those it is measured against.
+    pub(crate) fn all(common: &Common, seats: Seats) -> io::Result<Vec<Self>> {
+        let first = Self::first(common, seats)?;
+        let others = common
+            .vs
+            .iter()
+            .map(|&kind| Self::start(kind, seats, common.cores));
+        std::iter::once(Ok(first)).chain(others).collect()
+    }
+
+    /// The server to measure.
+    pub(crate) fn first(common: &Common, seats: Seats) -> io::Result<Self> {
+        match common.target {
+            Some(address) => Ok(Self::running(address)),
+            None => Self::start(common.spawn, seats, common.cores),
+        }
+    }
+
+    /// A server that runs already, on whatever CPU it likes.
+    fn running(address: SocketAddr) -> Self {
+        Self {
+            kind: Kind::Rollcall,
+            name: Kind::Rollcall.name().to_owned(),
+            address: address.into(),
+            http: None,
+            nacos_http: None,
+            process: None,
+            data: None,
+        }
+    }
+
+    /// Starts a server on its CPU and waits until it serves.
+    pub(crate) fn start(kind: Kind, seats: Seats, cores: usize) -> io::Result<Self> {
+        let data = data_directory()?;
+        let not_started = |error| not_started(kind, &error);
+        let (process, address, http, nacos_http) = if kind.is_peer() {
+            let (process, address) = start_peer(kind, seats, &data).map_err(not_started)?;
+            // As the script of r-nacos has it.
+            let nacos_http = address.socket.port().checked_add(1);
+            (process, address, None, nacos_http)
+        } else {
+            let (process, start) = start_ours(kind, seats, cores, &data).map_err(not_started)?;
+            let address = match kind {
+                Kind::ForNacos => start.nacos_address()?,
+                Kind::ForWatchers => start.plain_address()?,
+                Kind::ForDns | Kind::Echo => start.dns_address()?,
+                Kind::Sealed => Address {
+                    speaks_tls: true,
+                    ..start.address()?
+                },
+                _ => start.address()?,
+            };
+            (process, address, start.http, start.nacos_http())
+        };
+        Ok(Self {
+            kind,
+            name: kind.name().to_owned(),
+            address,
+            http,
+            nacos_http,
+            process: Some(process),
+            data: Some(data),
+        })
+    }
+
+    /// Where Nacos clients speak HTTP to it.
+    pub(crate) fn address_of_nacos_http(&self) -> io::Result<Address> {
+        let none = || io::Error::other(format!("{} serves no such clients", self.name));
+        let port = self.nacos_http.ok_or_else(none)?;
+        Ok(SocketAddr::new(self.address.socket.ip(), port).into())
+    }
+
+    /// Executes a node of a cluster, which is ready only when others are there: of this build, or of the other one.
+    pub(crate) fn launch(
+        kind: Kind,
+        name: &str,
+        address: Address,
+        settings: &[String],
+        seats: Seats,
+    ) -> io::Result<Starting> {
+        let binary = match kind {
+            Kind::Other => other()?,
+            _ => binary()?,
+        };
+        let mut command = without_nacos(Command::new(binary));
+        command.args(settings).args(["--log-format", "json"]);
+        let (process, heard) = execute(command, seats)?;
+        Ok(Starting {
+            name: name.to_owned(),
+            address,
+            process,
+            heard,
+        })
+    }
+
+    /// Kills it without a word and starts it again on what it left behind.
+    pub(crate) fn crash(&mut self, seats: Seats, cores: usize) -> io::Result<Start> {
+        self.process = None;
+        let data = self.data.as_ref().expect("it was started here");
+        let (process, start) = start_ours(self.kind, seats, cores, data)
+            .map_err(|error| not_started(self.kind, &error))?;
+        self.process = Some(process);
+        self.address = start.address()?;
+        self.http = start.http;
+        Ok(start)
+    }
+
+    /// Kills it and does not wait.
+    pub(crate) fn kill(&self) {
+        self.signal(Signal::KILL);
+    }
+
+    /// Has it end in order and does not wait.
+    pub(crate) fn terminate(&self) {
+        self.signal(Signal::TERM);
+    }
+
+    fn signal(&self, signal: Signal) {
+        let id = self.id().and_then(|id| Pid::from_raw(id.cast_signed()));
+        if let Some(id) = id {
+            // One that has ended by itself is as dead.
+            let _ = kill_process(id, signal);
+        }
+    }
+
+    /// Where it keeps what outlives it.
+    pub(crate) fn data(&self) -> Option<&Path> {
+        Some(self.data.as_ref()?.path())
+    }
+
+    /// Its process, if it was started here.
+    pub(crate) fn id(&self) -> Option<u32> {
+        Some(self.process.as_ref()?.0.id())
+    }
+
+    /// CPU time it used so far; nothing is known of a server that was not started here.
+    pub(crate) fn cpu_time(&self) -> Option<Duration> {
+        Some(process::cpu_time(self.id()?))
+    }
+
+    /// What it answers over HTTP, whatever the status.
+    pub(crate) fn get(&self, path: &str) -> io::Result<String> {
+        let nowhere = || io::Error::other(format!("{} has no HTTP port", self.name));
+        get(self.http.ok_or_else(nowhere)?, path)
+    }
+
+    /// A number that it counts.
+    pub(crate) fn metric(&self, name: &str) -> io::Result<u64> {
+        let text = self.get("/metrics")?;
+        let sample = text.lines().find_map(|line| {
+            let value = line.strip_prefix(name)?.strip_prefix(' ')?;
+            value.parse().ok()
+        });
+        sample.ok_or_else(|| io::Error::other(format!("{} does not count {name}", self.name)))
+    }
+
+    /// Asks its data port something and reads the answer to its end; says how long that was, and when it began. Leaves, with an error of its own kind, as
+    /// soon as it `is_over`.
+    pub(crate) fn ask(
+        &self,
+        question: &[u8],
+        is_over: &AtomicBool,
+    ) -> io::Result<(usize, Duration)> {
+        let nowhere = || io::Error::other(format!("{} answers no questions", self.name));
+        let mut stream = TcpStream::connect(self.http.ok_or_else(nowhere)?)?;
+        stream.set_read_timeout(Some(START_MAX))?;
+        let asked_at = Instant::now();
+        stream.write_all(question)?;
+        let (mut buffer, mut len) = (vec![0; ANSWER_PIECE], 0);
+        let mut began = Duration::ZERO;
+        loop {
+            let read = stream.read(&mut buffer)?;
+            if len == 0 {
+                began = asked_at.elapsed();
+            }
+            if len == 0 && buffer[..read].get(8..12) != Some(b" 200") {
+                let line = String::from_utf8_lossy(&buffer[..read.min(200)]).into_owned();
+                return Err(io::Error::other(line));
+            }
+            if read == 0 {
+                return Ok((len, began));
+            }
+            if is_over.load(Ordering::Relaxed) {
+                return Err(io::ErrorKind::Interrupted.into());
+            }
+            len += read;
+        }
+    }
+
+    /// Its resident memory in KiB.
+    pub(crate) fn resident_kib(&self) -> Option<u64> {
+        Some(process::resident_kib(self.id()?))
+    }
+}
+
+/// What is answered over HTTP there, whatever the status.
+pub(crate) fn get(address: SocketAddr, path: &str) -> io::Result<String> {
+    let mut stream = TcpStream::connect(address)?;
+    stream.set_read_timeout(Some(START_MAX))?;
+    stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer)?;
+    let body = answer.split_once("\r\n\r\n").map(|(_, body)| body);
+    Ok(body.unwrap_or_default().to_owned())
+}
+
+/// A server that was executed and has not said yet that it is ready.
+#[derive(Debug)]
+pub(crate) struct Starting {
+    name: String,
+    address: Address,
+    process: Server,
+    heard: start::Heard,
+}
+
+impl Starting {
+    /// Waits until it serves.
+    pub(crate) fn ready(self) -> io::Result<Target> {
+        let name = self.name;
+        let start = self.heard.ready();
+        let start = start.map_err(|error| io::Error::other(format!("{name}: {error}")))?;
+        Ok(Target {
+            kind: Kind::Rollcall,
+            name,
+            address: self.address,
+            http: start.http,
+            nacos_http: None,
+            process: Some(self.process),
+            data: None,
+        })
+    }
+}
+
+/// Beside the programs: the directory for temporary files may be memory, where a journal costs nothing.
+pub(crate) fn data_directory() -> io::Result<TempDir> {
+    let this = std::env::current_exe()?;
+    let here = this.parent().unwrap_or(Path::new("."));
+    tempfile::Builder::new()
+        .prefix("bench-data-")
+        .tempdir_in(here)
+}
+
+fn not_started(kind: Kind, error: &io::Error) -> io::Error {
+    let name = kind.name();
+    io::Error::new(error.kind(), format!("{name} did not start: {error}"))
+}
+
+/// A process of ours; ends with this value, and with this program however that ends.
+#[derive(Debug)]
+struct Server(Child);
+
+impl Server {
+    fn spawn(mut command: Command, seats: Seats) -> io::Result<Self> {
+        command.stdin(Stdio::null());
+        end_with_this_program(&mut command);
+        Ok(Self(seats.on_server(|| command.spawn())??))
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        // It holds nothing that anyone needs after the measurement.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[expect(
+    unsafe_code,
+    reason = "what a process does between fork and exec is only safe if it allocates nothing and takes no lock"
+)]
+fn end_with_this_program(command: &mut Command) {
+    // SAFETY: one system call and nothing else.
+    unsafe {
+        command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?));
+    }
+}
+
+fn start_ours(
+    kind: Kind,
+    seats: Seats,
+    cores: usize,
+    data: &TempDir,
+) -> io::Result<(Server, Start)> {
+    let command = match kind {
+        Kind::Rollcall => without_nacos(rollcall(&binary()?, cores, data)),
+        Kind::Unjournaled => {
+            let mut command = without_nacos(rollcall(&binary()?, cores, data));
+            command.env("ROLLCALL__DATA__JOURNAL", "off");
+            command
+        }
+        Kind::Epoll => {
+            let mut command = without_nacos(rollcall(&binary()?, cores, data));
+            command.env("ROLLCALL__NODE__RUNTIME", "epoll");
+            command
+        }
+        Kind::Sealed => sealed(without_nacos(rollcall(&binary()?, cores, data)), data)?,
+        Kind::Other => rollcall(&other()?, cores, data),
+        Kind::ForNacos | Kind::ForWatchers => {
+            let mut command = rollcall(&binary()?, cores, data);
+            command.env("ROLLCALL__NACOS__GRPC", "127.0.0.1:0");
+            command.env("ROLLCALL__NACOS__HTTP", "127.0.0.1:0");
+            command.env("ROLLCALL__DNS__LISTEN", "off");
+            command
+        }
+        Kind::ForDns => {
+            let mut command = rollcall(&binary()?, cores, data);
+            command.env("ROLLCALL__NACOS__GRPC", "off");
+            command.env("ROLLCALL__NACOS__HTTP", "127.0.0.1:0");
+            command.env("ROLLCALL__DNS__LISTEN", "127.0.0.1:0");
+            command
+        }
+        _ => yardstick(kind)?,
+    };
+    let (process, heard) = execute(command, seats)?;
+    Ok((process, heard.ready()?))
+}
+
+fn execute(mut command: Command, seats: Seats) -> io::Result<(Server, start::Heard)> {
+    command.stdout(Stdio::null()).stderr(Stdio::piped());
+    let executed = Instant::now();
+    let mut process = Server::spawn(command, seats)?;
+    let lines = process.0.stderr.take().map(BufReader::new);
+    let heard = start::hear(lines.expect("it was piped"), executed);
+    Ok((process, heard))
+}
+
+fn start_peer(kind: Kind, seats: Seats, data: &TempDir) -> io::Result<(Server, Address)> {
+    if let Err(missing) = server::installed(kind)? {
+        return Err(io::Error::other(missing));
+    }
+    let (command, socket) = server::command(kind, data.path())?;
+    let mut process = Server::spawn(command, seats)?;
+    let address = server::serving(kind, &mut process.0, socket, data.path())?;
+    Ok((process, address))
+}
+
+/// With certificates that it makes by itself.
+fn sealed(mut command: Command, data: &TempDir) -> io::Result<Command> {
+    let folder = data.path().join("tls");
+    let mut certify = Command::new(binary()?);
+    let hosts = ["tls", "init", "--name", "bench", "--hosts", "localhost"];
+    let made = certify.args(hosts).arg("--folder").arg(&folder).output()?;
+    if !made.status.success() {
+        let why = String::from_utf8_lossy(&made.stderr).into_owned();
+        return Err(io::Error::other(why));
+    }
+    command.env("ROLLCALL__TLS__CERTIFICATE", folder.join("node.pem"));
+    command.env("ROLLCALL__TLS__KEY", folder.join("node.key"));
+    Ok(command)
+}
+
+/// Its port is one, and the nodes of a bench are many. Older builds know no such key.
+fn without_nacos(mut command: Command) -> Command {
+    command.env("ROLLCALL__NACOS__GRPC", "off");
+    command.env("ROLLCALL__NACOS__HTTP", "off");
+    command.env("ROLLCALL__DNS__LISTEN", "off");
+    command
+}
+
+fn rollcall(binary: &Path, cores: usize, data: &TempDir) -> Command {
+    let mut command = Command::new(binary);
+    command.args(["--cores", &cores.to_string()]);
+    command.env(
+        "ROLLCALL__SESSION__PUBLISHED_BYTES_MAX",
+        REGISTERED_BYTES_MAX.to_string(),
+    );
+    for port in ["--listen", "--session-http", "--meta-http", "--data-http"] {
+        command.args([port, "127.0.0.1:0"]);
+    }
+    command
+        .arg("--data-dir")
+        .arg(data.path())
+        .args(["--log-format", "json"]);
+    command
+}
+
+fn other() -> io::Result<PathBuf> {
+    let binary = std::env::var_os("ROLLCALL_OTHER").map(PathBuf::from);
+    binary.ok_or_else(|| io::Error::other("ROLLCALL_OTHER does not name another build"))
+}
+
+fn yardstick(kind: Kind) -> io::Result<Command> {
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args(["yardstick", kind.name()]);
+    Ok(command)
+}
+
+/// `ROLLCALL_BINARY`, or what cargo builds with the profile of this program: that may take minutes. It is done once, so that all servers of a run are
+/// of one build.
+pub(crate) fn binary() -> io::Result<PathBuf> {
+    static BUILT: OnceLock<PathBuf> = OnceLock::new();
+    if let Some(binary) = std::env::var_os("ROLLCALL_BINARY") {
+        return Ok(binary.into());
+    }
+    if let Some(built) = BUILT.get() {
+        return Ok(built.clone());
+    }
+    let built = build()?;
+    Ok(BUILT.get_or_init(|| built).clone())
+}
+
+/// The cargo profile that writes to this folder.
+fn profile_of(folder: &Path) -> &str {
+    match folder.file_name().and_then(|name| name.to_str()) {
+        Some("debug") => "dev",
+        Some(name) => name,
+        None => "release",
+    }
+}
+
+fn build() -> io::Result<PathBuf> {
+    let this = std::env::current_exe()?;
+    let here = this.parent().map(PathBuf::from).unwrap_or_default();
+    let profile = profile_of(&here);
+    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+    let built = Command::new(cargo)
+        .args([
+            "build",
+            "--quiet",
+            "--package",
+            "rollcall",
+            "--profile",
+            profile,
+        ])
+        .arg("--target-dir")
+        .arg(here.parent().unwrap_or(&here))
+        .current_dir(env!("CARGO_MANIFEST_DIR"))
+        .status()?;
+    if !built.success() {
+        return Err(io::Error::other(format!(
+            "the server does not build: {built}"
+        )));
+    }
+    Ok(here.join("rollcall"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_server_is_built_with_the_profile_of_this_program() {
+        let folders = ["target/debug", "target/release", "target/dist"];
+
+        let profiles = folders.map(|folder| profile_of(Path::new(folder)));
+
+        assert_eq!(profiles, ["dev", "release", "dist"]);
+    }
+}

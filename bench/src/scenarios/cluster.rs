@@ -1,0 +1,421 @@
+//! Several nodes as one: every number that a cluster is to reach, measured on nodes that are started, loaded and killed here.
+//!
+//! The nodes share both CPUs, as they do for whoever tries a cluster on one machine; the load generator has its usual one. Each step takes the
+//! nodes as the last one left them, which is with every slot where it shall be; where one fails, the next begins with new nodes.
+
+mod centers;
+mod deaths;
+mod fleet;
+mod growth;
+mod leaderless;
+mod length;
+mod load;
+mod nodes;
+mod paths;
+mod rest;
+mod rolling;
+mod scene;
+mod takeover;
+
+use std::io;
+use std::time::Duration;
+
+use serde_json::json;
+
+use crate::args::{Cluster, Common};
+use crate::harness::host::Seats;
+use crate::harness::interrupt;
+use crate::report::{Bound, Goal, Report, median};
+use crate::scenarios::goals::{at_most, figure};
+use nodes::{ALL_ROLES, Nodes};
+
+/// How large everything is.
+struct Sizes {
+    rest: Duration,
+    publishers: usize,
+    changes: usize,
+    connections: usize,
+    round_ms: u64,
+    load: Duration,
+    kills: usize,
+    clients: usize,
+    /// Clients that lose their node at once, to see how many can.
+    storm: usize,
+    restarted_clients: usize,
+    restarts: usize,
+    roaming_clients: usize,
+    /// How long they may take to be spread evenly.
+    even_within: Duration,
+    /// Longer than anything awaits its client.
+    after: Duration,
+    /// Publishers of lists of which one changes, the shortest first.
+    lengths: [usize; 3],
+    leaderless: Duration,
+    /// Publishers that are there when a node joins, and how long it is quiet before.
+    joined_publishers: usize,
+    quiet: Duration,
+}
+
+/// What a step is given.
+struct Stage<'a> {
+    common: &'a Common,
+    sizes: &'a Sizes,
+    seats: Seats,
+}
+
+type Step = fn(&Stage<'_>, &mut Nodes, &mut Report) -> io::Result<()>;
+
+/// The last steps, with nodes of their own.
+const LEADERLESS: &str = "no meta node lives";
+const GROWTH: &str = "a fourth node joins";
+const CENTERS: &str = "another data center";
+/// Only where another build is named.
+const UPGRADE: &str = "nodes are upgraded";
+
+/// What is measured with three nodes that do everything, in this sequence.
+const STEPS: [(&str, Step); 10] = [
+    ("idle nodes", |stage, nodes, report| {
+        rest::idle(nodes, stage.sizes.rest, report)
+    }),
+    ("memory of copies", |stage, nodes, report| {
+        rest::memory(nodes, stage.sizes.publishers, stage.sizes.rest / 5, report)
+    }),
+    ("one change at a time", |stage, nodes, report| {
+        paths::run(nodes, stage.sizes.changes, report)
+    }),
+    ("one change in a long list", |stage, nodes, report| {
+        length::run(nodes, &stage.sizes.lengths, stage.sizes.changes, report)
+    }),
+    ("registrations", |stage, nodes, report| {
+        let options = load::options(stage.sizes.connections, stage.sizes.round_ms);
+        load::registrations(nodes, stage.common, &options, stage.seats, report)
+    }),
+    ("full load", |stage, nodes, report| {
+        let options = load::options(stage.sizes.connections, stage.sizes.round_ms);
+        load::long(nodes, &options, stage.sizes.load, report)
+    }),
+    ("an owner is killed", |stage, nodes, report| {
+        for round in 0..stage.sizes.kills {
+            takeover::run(nodes, round, false, report)?;
+            takeover::run(nodes, round, true, report)?;
+        }
+        Ok(())
+    }),
+    (
+        "a node is killed with its clients",
+        |stage, nodes, report| {
+            let Sizes {
+                storm,
+                clients,
+                after,
+                ..
+            } = *stage.sizes;
+            deaths::one(nodes, storm, after, report)?;
+            nodes.empty()?;
+            deaths::one(nodes, clients, after, report)
+        },
+    ),
+    (
+        "nodes are restarted one after the other",
+        |stage, nodes, report| {
+            let Sizes {
+                roaming_clients,
+                even_within,
+                ..
+            } = *stage.sizes;
+            rolling::run(nodes, roaming_clients, even_within, report)
+        },
+    ),
+    ("all nodes are killed", |stage, nodes, report| {
+        let Sizes {
+            restarted_clients,
+            restarts,
+            after,
+            ..
+        } = *stage.sizes;
+        deaths::all(nodes, restarted_clients, restarts, after, report)
+    }),
+];
+
+/// Takes every step, then judges. A step that fails spoils its numbers and the result, not the other steps.
+pub(crate) fn run(
+    common: &Common,
+    options: &Cluster,
+    seats: Seats,
+    report: &mut Report,
+) -> io::Result<()> {
+    let sizes = &Sizes::of(common, options, report);
+    let stage = Stage {
+        common,
+        sizes,
+        seats,
+    };
+    let mut left = None;
+    let only = &options.only;
+    let is_wanted = |what: &str| only.is_empty() || only.iter().any(|it| what.contains(&**it));
+    for (what, step) in STEPS.into_iter().filter(|(what, _)| is_wanted(what)) {
+        interrupt::check()?;
+        eprintln!("== {what}");
+        let nodes = left
+            .take()
+            .map_or_else(|| Nodes::start(&[ALL_ROLES; 3], seats), Ok);
+        let taken = nodes.and_then(|mut nodes| {
+            step(&stage, &mut nodes, report)?;
+            nodes.empty()?;
+            Ok(nodes)
+        });
+        match taken {
+            Ok(nodes) => left = Some(nodes),
+            Err(error) => report.problem(format!("{what}: {error}")),
+        }
+    }
+    drop(left);
+    if is_wanted(GROWTH) {
+        eprintln!("== {GROWTH}");
+        let taken = growth::run(seats, sizes.joined_publishers, sizes.quiet, report);
+        taken.unwrap_or_else(|error| report.problem(format!("{GROWTH}: {error}")));
+    }
+    if is_wanted(LEADERLESS) {
+        eprintln!("== {LEADERLESS}");
+        let taken = leaderless::run(seats, sizes.leaderless, report);
+        taken.unwrap_or_else(|error| report.problem(format!("{LEADERLESS}: {error}")));
+    }
+    if is_wanted(CENTERS) {
+        eprintln!("== {CENTERS}");
+        let taken = centers::run(seats, sizes.changes, report);
+        taken.unwrap_or_else(|error| report.problem(format!("{CENTERS}: {error}")));
+    }
+    if is_wanted(UPGRADE) && std::env::var_os("ROLLCALL_OTHER").is_some() {
+        eprintln!("== {UPGRADE}");
+        let taken = rolling::upgrade(seats, sizes.clients, report);
+        taken.unwrap_or_else(|error| report.problem(format!("{UPGRADE}: {error}")));
+    }
+    judge_paths(report);
+    judge_load(report);
+    judge_growth(report);
+    judge_deaths(report);
+    judge_rest(report);
+    Ok(())
+}
+
+impl Sizes {
+    fn of(common: &Common, options: &Cluster, report: &mut Report) -> Self {
+        let seconds = Duration::from_secs;
+        let full = Self {
+            rest: seconds(10),
+            publishers: 100_000,
+            changes: 2_000,
+            connections: 64,
+            round_ms: 1_000,
+            load: seconds(options.load_s),
+            kills: common.rounds.min(3),
+            clients: 3_000,
+            storm: 10_000,
+            restarted_clients: 300,
+            restarts: options.restarts,
+            roaming_clients: 6_000,
+            even_within: seconds(120),
+            after: seconds(45),
+            lengths: [10, 1_000, 10_000],
+            leaderless: seconds(options.leaderless_s),
+            joined_publishers: 300_000,
+            quiet: seconds(10),
+        };
+        if !options.short {
+            return full;
+        }
+        report.doubt(
+            "a short run: everything is far smaller than the numbers to reach say".to_owned(),
+        );
+        Self {
+            rest: seconds(1),
+            publishers: 2_000,
+            changes: 100,
+            connections: 8,
+            round_ms: 200,
+            load: seconds(1),
+            kills: 1,
+            clients: 200,
+            storm: 300,
+            restarted_clients: 60,
+            restarts: 1,
+            roaming_clients: 200,
+            even_within: seconds(1),
+            after: seconds(1),
+            lengths: [10, 50, 200],
+            leaderless: seconds(1),
+            joined_publishers: 2_000,
+            quiet: seconds(1),
+        }
+    }
+}
+
+fn judge_paths(report: &mut Report) {
+    let p50 = |report: &Report, owner: &str, event: &str| {
+        let row = [("owned_by", json!(owner)), ("event", json!(event))];
+        report.figure(paths::TITLE, &row, "p50_ms")
+    };
+    // The later of the two: no place may be chosen to please.
+    let later = |one: Option<f64>, other: Option<f64>| Some(one?.max(other?));
+    let shown = later(
+        p50(report, paths::ELSEWHERE, paths::SHOWN_HERE),
+        p50(report, paths::ELSEWHERE, paths::SHOWN_ELSEWHERE),
+    );
+    let answered = later(
+        p50(report, paths::HERE, paths::ANSWERED),
+        p50(report, paths::ELSEWHERE, paths::ANSWERED),
+    );
+    let measure = "publish at one node, owned by another, until a subscriber elsewhere has it, p50";
+    at_most(report, measure, " ms", shown, 2.0, 0.8);
+    let measure = "registration answered, one at a time, p50";
+    at_most(report, measure, " ms", answered, 2.0, 0.6);
+    let row = [("shown_in", json!(centers::OTHER))];
+    let later = report.figure(centers::TITLE, &row, "later_ms");
+    let measure = "a change in one data center: how much later it is shown in another, p50";
+    at_most(report, measure, " ms", later, 3.0, 1.0);
+}
+
+fn judge_load(report: &mut Report) {
+    let of = |report: &Report, name: &str| {
+        report.figure(load::TITLE, &[("server", json!(load::TOGETHER))], name)
+    };
+    let (cpu, bytes) = (of(report, "cpu_by_alone"), of(report, "link_bytes_each"));
+    let measure = "CPU per registration of all nodes, 32 outstanding, against a node alone";
+    at_most(report, measure, "x", cpu, 5.0, 3.0);
+    let measure = "bytes between nodes per registration of 200 B";
+    at_most(report, measure, " B", bytes, 1_000.0, 700.0);
+    let elections = report.figure(load::LONG_TITLE, &[], "elections");
+    none(report, "elections under full load", elections);
+}
+
+fn judge_growth(report: &mut Report) {
+    let of = |report: &Report, name: &str| report.figure(growth::TITLE, &[], name);
+    let (took, p99) = (of(report, "seconds"), of(report, "p99_by_before"));
+    let measure = "a fourth node joins 300,000 publishers, 2,000 changes/s: has its share after";
+    at_most(report, measure, " s", took, 60.0, 20.0);
+    let measure = "the same: a change until all have it, against before, p99";
+    at_most(report, measure, "x", p99, 3.0, 1.5);
+    let wrong = wrong(report, growth::TITLE);
+    none(report, "the same: lists shorter, versions back", wrong);
+    let longest = |report: &Report, name: &str| {
+        let all = report.figures(length::TITLE, &[], name);
+        all.last().copied()
+    };
+    let (bytes, cpu) = (
+        longest(report, "bytes_by_shortest"),
+        longest(report, "cpu_by_shortest"),
+    );
+    let measure = "one change in a list of 10,000 against one of 10: bytes between nodes";
+    at_most(report, measure, "x", bytes, 1.2, 1.05);
+    let measure = "the same: CPU of nodes without its subscribers";
+    at_most(report, measure, "x", cpu, 1.2, 1.05);
+}
+
+/// Everything that no client may be shown, if it was looked for.
+fn wrong(report: &Report, title: &str) -> Option<f64> {
+    let names = ["shorter", "versions_back", "wrong"];
+    let all = names
+        .iter()
+        .flat_map(|name| report.figures(title, &[], name));
+    all.reduce(|sum, more| sum + more)
+}
+
+fn judge_deaths(report: &mut Report) {
+    let of = |report: &Report, leads: bool, name: &str| {
+        let all = report.figures(takeover::TITLE, &[("led", json!(leads))], name);
+        (!all.is_empty()).then(|| median(all) / 1e3)
+    };
+    let (follower, leader) = (of(report, false, "p50_ms"), of(report, true, "p50_ms"));
+    let elected = of(report, true, "new_leader_ms");
+    let measure = "owner of a third killed: first push of a change by the next";
+    at_most(report, measure, " s", follower, 1.0, 0.3);
+    let measure = "the same where it led Raft";
+    at_most(report, measure, " s", leader, 2.0, 1.2);
+    let measure = "leader of Raft killed: a new one";
+    at_most(report, measure, " s", elected, 1.2, 0.8);
+    let name = "all_served_after_last_reconnect_ms";
+    let back = report.figure(deaths::ONE_TITLE, &[], name);
+    report.goal(Goal {
+        measure: "node with 3,000 clients killed: all have their lists after the last reconnect",
+        measured: figure(back.map(|ms| ms / 1e3)),
+        unit: " s",
+        must: Some(Bound::AtMost(3.0)),
+        stretch: None,
+    });
+    let (one, all) = (
+        wrong(report, deaths::ONE_TITLE),
+        wrong(report, deaths::ALL_TITLE),
+    );
+    none(report, "the same: lists shorter, versions back", one);
+    none(
+        report,
+        "all nodes killed at once: lists shorter, versions back",
+        all,
+    );
+    judge_restarts(report, wrong(report, rolling::TITLE));
+    if let Some(wrong) = wrong(report, rolling::UPGRADE_TITLE) {
+        let measure = "each replaced by another build, and back: lists shorter, versions back";
+        none(report, measure, Some(wrong));
+    }
+    let row = [("alive", json!(leaderless::WITHOUT))];
+    let slower = report.figure(leaderless::TITLE, &row, "p50_by_before");
+    report.goal(Goal {
+        measure: "no meta node lives: a change until all have it, against before, p50",
+        measured: figure(slower),
+        unit: "x",
+        must: Some(Bound::AtMost(1.2)),
+        stretch: None,
+    });
+}
+
+fn judge_restarts(report: &mut Report, wrong: Option<f64>) {
+    let of = |report: &Report, name: &str| report.figure(rolling::TITLE, &[], name);
+    let (even, moves) = (
+        of(report, "even_after_ms"),
+        of(report, "most_reconnects_of_a_client"),
+    );
+    let measure = "each restarted in order, 6,000 clients: even within 10 % after the last";
+    report.goal(Goal {
+        measure,
+        measured: figure(even.map(|ms| ms / 1e3)),
+        unit: " s",
+        must: Some(Bound::AtMost(60.0)),
+        stretch: None,
+    });
+    report.goal(Goal {
+        measure: "the same: reconnects of a client at most",
+        measured: figure(moves),
+        unit: "",
+        must: Some(Bound::AtMost(3.0)),
+        stretch: None,
+    });
+    none(report, "the same: lists shorter, versions back", wrong);
+}
+
+fn judge_rest(report: &mut Report) {
+    let busiest = report.figures(rest::IDLE_TITLE, &[], "cpu_percent");
+    let busiest = busiest.into_iter().max_by(f64::total_cmp);
+    at_most(
+        report,
+        "idle: CPU of the busiest node",
+        " %",
+        busiest,
+        0.5,
+        0.2,
+    );
+    let row = [("node", json!(rest::COPY))];
+    let copy = report.figure(rest::MEMORY_TITLE, &row, "overhead_bytes_each");
+    let measure = "memory of a copied publisher, all but its own text";
+    at_most(report, measure, " B", copy, 350.0, 200.0);
+}
+
+/// Adds a number that must be none.
+fn none(report: &mut Report, measure: &'static str, measured: Option<f64>) {
+    report.goal(Goal {
+        measure,
+        measured: figure(measured),
+        unit: "",
+        must: Some(Bound::AtMost(0.0)),
+        stretch: None,
+    });
+}

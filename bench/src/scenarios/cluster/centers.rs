@@ -1,0 +1,86 @@
+//! Two data centers of one node each: how much later a change is shown in the other one.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+use std::time::Instant;
+
+use serde_json::json;
+
+use super::paths::data_ids;
+use super::scene::Scene;
+use crate::harness::clients::loopback;
+use crate::harness::host::Seats;
+use crate::harness::target::{self, Kind, Target};
+use crate::harness::timeline::{nanos, times};
+use crate::report::{Report, quantile_ms, rounded};
+
+/// The table of this measurement.
+pub(super) const TITLE: &str = "cluster: one change at a time, published in one data center";
+pub(super) const OTHER: &str = "the other one";
+const CENTERS: [(&str, u8); 2] = [("west", 200), ("east", 201)];
+const SERVICES: usize = 48;
+
+/// Measures so many changes.
+pub(super) fn run(seats: Seats, changes: usize, report: &mut Report) -> io::Result<()> {
+    let folder = target::data_directory()?;
+    let start = |(name, last)| start(name, last, folder.path(), seats);
+    let [west, east] = CENTERS.map(start);
+    let (west, east) = (west?, east?);
+    see(CENTERS[1].1, CENTERS[0])?;
+    let services = data_ids("Center", SERVICES);
+    let mut scene = Scene::open(
+        services.clone(),
+        west.address,
+        &[west.address, east.address],
+    )?;
+    let mut shown = [times(), times()];
+    for data_id in services.iter().cycle().take(changes) {
+        let from = Instant::now();
+        scene.change(|changed| changed == data_id)?;
+        scene.watch()?;
+        for (times, at) in shown.iter_mut().zip(scene.shown(data_id)) {
+            let took = at.expect("it was waited for") - from;
+            times.saturating_record(nanos(took));
+        }
+    }
+    let near = quantile_ms(&shown[0], 0.5);
+    for (place, times) in ["the same center", OTHER].into_iter().zip(&shown) {
+        let p50 = quantile_ms(times, 0.5);
+        report.row(
+            TITLE,
+            json!({
+                "shown_in": place,
+                "p50_ms": p50,
+                "p99_ms": quantile_ms(times, 0.99),
+                "later_ms": rounded(p50 - near),
+                "changes": times.len(),
+            }),
+        );
+    }
+    Ok(())
+}
+
+/// A node that is all there is of its center.
+fn start(name: &str, last: u8, folder: &Path, seats: Seats) -> io::Result<Target> {
+    let address = loopback(last);
+    let settings = [
+        format!("--bind={address}"),
+        format!("--data-center={name}"),
+        format!("--data-dir={}", folder.join(name).display()),
+        "--cores=1".to_owned(),
+    ];
+    let clients = SocketAddr::from((address, 9600)).into();
+    Target::launch(Kind::Rollcall, name, clients, &settings, seats.shared())?.ready()
+}
+
+/// Has the center at this address see another one.
+fn see(from: u8, (name, last): (&str, u8)) -> io::Result<()> {
+    let (door, other) = (format!("{}:9615", loopback(from)), loopback(last));
+    let mut command = Command::new(target::binary()?);
+    command.args(["center", "add", name, &other.to_string(), "--http", &door]);
+    let told = command.output()?;
+    let why = || io::Error::other(String::from_utf8_lossy(&told.stderr).into_owned());
+    told.status.success().then_some(()).ok_or_else(why)
+}

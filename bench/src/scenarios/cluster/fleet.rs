@@ -1,0 +1,396 @@
+//! Clients that publish and subscribe, come back when their connection ends, and know what they must be shown.
+
+use std::io;
+use std::time::{Duration, Instant};
+
+use rollcall_core::protocol::bolt::{Frame, Kind as FrameKind};
+use rollcall_core::protocol::sofa::{Boxes, received_data};
+
+use crate::harness::clients::{Address, Clients, Hears};
+use crate::harness::crowd::is_taken;
+use crate::harness::interrupt;
+use crate::harness::timeline::Timeline;
+use crate::harness::wire::{self, Registration};
+use crate::report::{Plot, Report};
+use crate::scenarios::storm::list::{List, data_id};
+
+/// How long everybody may need to have every list.
+const PATIENCE: Duration = Duration::from_secs(90);
+/// How soon a client that reaches nobody tries the next node.
+const AGAIN: Duration = Duration::from_millis(50);
+/// Publishers of a service.
+const PUBLISHERS: usize = 20;
+/// How often clients that have nothing to say give a sign of life.
+const BEAT_EVERY: Duration = Duration::from_secs(20);
+const SUBSCRIPTIONS: usize = 2;
+
+/// What clients know of where they can connect.
+pub(super) trait Servers {
+    /// The one that a client takes next.
+    fn choose(&mut self, client: usize) -> Address;
+}
+
+/// Everybody.
+pub(super) struct Fleet {
+    clients: Clients,
+    crew: Crew,
+    /// Who tries to connect next, when, and how often it has.
+    due: Vec<(Instant, usize, usize)>,
+    beat_at: Instant,
+}
+
+struct Crew {
+    services: Vec<Service>,
+    members: Vec<Member>,
+    /// Who has, or had, each connection.
+    of_connection: Vec<usize>,
+    /// Whose connection has ended.
+    lost: Vec<usize>,
+    acknowledgement: Vec<u8>,
+    /// Whether lists are complete from here on.
+    is_complete: bool,
+    faults: Faults,
+    lists: Timeline,
+    shorter: Timeline,
+}
+
+/// What no client may see.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Faults {
+    /// Lists that lacked a publisher which was there all the time.
+    pub(super) shorter: usize,
+    /// Versions below what the client had, or what all had before the nodes ended.
+    pub(super) back: usize,
+    /// Registrations that were refused, and pushes for somebody else.
+    pub(super) wrong: usize,
+}
+
+struct Service {
+    list: List,
+    newest: i64,
+    /// What nobody may be shown less than.
+    floor: i64,
+}
+
+struct Member {
+    publishes: bool,
+    /// Of its subscriptions.
+    register_ids: [String; SUBSCRIPTIONS],
+    versions: [i64; SUBSCRIPTIONS],
+    answered: usize,
+    complete: [bool; SUBSCRIPTIONS],
+    /// When it had every answer and list after its last connect.
+    served: Option<Instant>,
+    /// How often it has lost its connection.
+    moves: usize,
+    connection: Option<usize>,
+}
+
+/// How everybody came back.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Return {
+    /// When the last of them connected.
+    pub(super) connected: Instant,
+    /// When the last of them had its lists.
+    pub(super) served: Instant,
+}
+
+impl Fleet {
+    /// So many clients, which connect to these nodes in turn; waits until every list is complete.
+    pub(super) fn gather(count: usize, nodes: &[Address]) -> io::Result<Self> {
+        let services = (count / PUBLISHERS).max(1);
+        let service = |service| Service {
+            list: List::new(service, (count - service).div_ceil(services), &boxes(0)),
+            newest: 0,
+            floor: 0,
+        };
+        let mut fleet = Self {
+            clients: Clients::new()?,
+            crew: Crew {
+                services: (0..services).map(service).collect(),
+                members: (0..count).map(|number| Member::new(number, true)).collect(),
+                of_connection: Vec::new(),
+                lost: (0..count).collect(),
+                acknowledgement: wire::acknowledgement(),
+                is_complete: false,
+                faults: Faults::default(),
+                lists: Timeline::default(),
+                shorter: Timeline::default(),
+            },
+            due: Vec::new(),
+            beat_at: Instant::now(),
+        };
+        fleet.return_to(nodes, Duration::ZERO, |_| Ok(true))?;
+        fleet.crew.is_complete = true;
+        fleet.crew.lists.begin();
+        fleet.crew.shorter.begin();
+        Ok(fleet)
+    }
+
+    /// From here on nobody may be shown an older version than the newest that anybody was shown before.
+    pub(super) fn remember_versions(&mut self) {
+        let services = self.crew.services.iter_mut();
+        services.for_each(|service| service.floor = service.newest);
+    }
+
+    /// So many that only subscribe come anew, each when it is due to: as if they had just been started.
+    pub(super) fn visit(&mut self, count: usize) {
+        let members = &mut self.crew.members;
+        let first = members.len();
+        members.extend((first..first + count).map(|number| Member::new(number, false)));
+        self.crew.lost.extend(first..first + count);
+    }
+
+    /// Waits until so many have lost their connection.
+    pub(super) fn lose(&mut self, count: usize) -> io::Result<()> {
+        let crew = &mut self.crew;
+        let have_lost = |crew: &Crew| crew.lost.len() >= count;
+        match self.clients.poll_until(PATIENCE, crew, have_lost)? {
+            true => Ok(()),
+            false => Err(io::Error::other("connections outlive their node")),
+        }
+    }
+
+    /// Has everybody back who has no connection: each within this time, at one of these nodes after the other. `meanwhile` is called all the
+    /// time, and says whether it has done all it had to.
+    pub(super) fn return_to(
+        &mut self,
+        nodes: &[Address],
+        within: Duration,
+        mut meanwhile: impl FnMut(&mut Self) -> io::Result<bool>,
+    ) -> io::Result<Return> {
+        let end = Instant::now() + PATIENCE;
+        let mut connected = Instant::now();
+        loop {
+            let is_done = meanwhile(self)?;
+            self.clients
+                .poll(Duration::from_millis(1), &mut self.crew)?;
+            let now = Instant::now();
+            for member in std::mem::take(&mut self.crew.lost) {
+                self.due.push((now + wait_of(member, within), member, 0));
+            }
+            if self.connect_due(now, |member, tries| nodes[(member + tries) % nodes.len()])? {
+                connected = Instant::now();
+            }
+            let served = self.crew.members.iter().map(|member| member.served);
+            if let (true, Some(served)) = (is_done, served.collect::<Option<Vec<_>>>()) {
+                let served = served.into_iter().max().unwrap_or(now);
+                return Ok(Return { connected, served });
+            }
+            if now > end {
+                let without = self.crew.members.iter().filter(|it| it.served.is_none());
+                let without = without.count();
+                return Err(io::Error::other(format!(
+                    "{without} clients have not all their lists after {PATIENCE:?}, {} of them no connection; {:?}",
+                    self.due.len(),
+                    self.crew.faults
+                )));
+            }
+        }
+    }
+
+    /// Has whoever loses its connection take another server at once, until something is done, of which is asked all the time.
+    pub(super) fn roam<S: Servers>(
+        &mut self,
+        servers: &mut S,
+        mut is_done: impl FnMut(&mut S) -> io::Result<bool>,
+    ) -> io::Result<()> {
+        while !is_done(servers)? {
+            self.live(Duration::from_millis(1))?;
+            let now = Instant::now();
+            let lost = std::mem::take(&mut self.crew.lost);
+            self.due.extend(lost.into_iter().map(|lost| (now, lost, 0)));
+            self.connect_due(now, |member, _| servers.choose(member))?;
+        }
+        Ok(())
+    }
+
+    /// Hears what came, waits so long if nothing did, and gives signs of life.
+    pub(super) fn live(&mut self, wait: Duration) -> io::Result<()> {
+        interrupt::check()?;
+        self.clients.poll(wait, &mut self.crew)?;
+        if self.beat_at.elapsed() >= BEAT_EVERY {
+            self.beat_at = Instant::now();
+            self.beat()?;
+        }
+        Ok(())
+    }
+
+    fn beat(&mut self) -> io::Result<()> {
+        let mut heartbeat = Vec::new();
+        wire::heartbeat(1, &mut heartbeat);
+        let connections = self.crew.members.iter().filter_map(|it| it.connection);
+        for connection in connections {
+            self.clients.send(connection, &heartbeat)?;
+        }
+        Ok(())
+    }
+
+    /// How often each client has lost its connection.
+    pub(super) fn moves(&self) -> Vec<usize> {
+        self.crew
+            .members
+            .iter()
+            .map(|member| member.moves)
+            .collect()
+    }
+
+    /// The lists that clients were shown since all had theirs, and what happened meanwhile.
+    pub(super) fn draw(&self, title: &str, events: &[(Instant, String)], report: &mut Report) {
+        let lists = self.crew.lists.rates("lists shown");
+        let shorter = self.crew.shorter.rates("lists that lacked a publisher");
+        let title_of_plot = "Lists that clients were shown".to_owned();
+        let plot = Plot::over_time(title_of_plot, "a second", vec![lists, shorter]);
+        report.plot(title, plot.with_events(events));
+    }
+
+    /// What was wrong since this was asked last.
+    pub(super) fn take_faults(&mut self) -> Faults {
+        std::mem::take(&mut self.crew.faults)
+    }
+
+    /// Whether anybody could connect.
+    fn connect_due(
+        &mut self,
+        now: Instant,
+        mut whereto: impl FnMut(usize, usize) -> Address,
+    ) -> io::Result<bool> {
+        let mut any = false;
+        for (at, member, tries) in std::mem::take(&mut self.due) {
+            if at > now {
+                self.due.push((at, member, tries));
+                continue;
+            }
+            match self.clients.connect(whereto(member, tries), 1) {
+                Ok(connection) => {
+                    any = true;
+                    debug_assert_eq!(connection.start, self.crew.of_connection.len());
+                    self.crew.of_connection.push(member);
+                    self.crew.members[member].connection = Some(connection.start);
+                    let words = self.crew.words(member);
+                    self.clients.send(connection.start, &words)?;
+                }
+                Err(error) if is_away(&error) => self.due.push((now + AGAIN, member, tries + 1)),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(any)
+    }
+}
+
+/// Spread evenly, but in no sequence.
+fn wait_of(member: usize, within: Duration) -> Duration {
+    let share = member * 7_919 % 1_000;
+    within * u32::try_from(share).expect("a share of a thousand") / 1_000
+}
+
+fn is_away(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionReset
+    )
+}
+
+/// What a client publishes; as long as what any other does.
+fn boxes(client: usize) -> Boxes {
+    let text = format!("10.0.0.1:12200?client={client:08}");
+    [text.as_str()].into_iter().collect()
+}
+
+impl Member {
+    fn new(number: usize, publishes: bool) -> Self {
+        Self {
+            publishes,
+            register_ids: [2, 3].map(|kind| wire::register_id(kind, number)),
+            versions: [0; SUBSCRIPTIONS],
+            answered: 0,
+            complete: [false; SUBSCRIPTIONS],
+            served: None,
+            moves: 0,
+            connection: None,
+        }
+    }
+
+    fn is_served(&self) -> bool {
+        let said = SUBSCRIPTIONS + usize::from(self.publishes);
+        self.answered == said && self.complete.iter().all(|complete| *complete)
+    }
+}
+
+impl Crew {
+    /// All that a client says when it has connected: the same each time.
+    fn words(&self, number: usize) -> Vec<u8> {
+        let member = &self.members[number];
+        let registration = |service: usize, register_id: &str| Registration {
+            data_id: data_id(service % self.services.len()),
+            register_id: register_id.to_owned(),
+            version: 1,
+        };
+        let mut frames = Vec::new();
+        if member.publishes {
+            let registration = registration(number, &wire::register_id(1, number));
+            registration.publish(1, &boxes(number), &mut frames);
+        }
+        for (place, register_id) in member.register_ids.iter().enumerate() {
+            registration(number + place, register_id).subscribe(2, &mut frames);
+        }
+        frames
+    }
+
+    fn on_push(&mut self, number: usize, content: &[u8]) {
+        let member = &mut self.members[number];
+        for (place, register_id) in member.register_ids.iter().enumerate() {
+            let of = (number + place) % self.services.len();
+            let service = &mut self.services[of];
+            let Some(shown) = service.list.shown(content, register_id) else {
+                continue;
+            };
+            let least = service.floor.max(member.versions[place]);
+            self.faults.back += usize::from(shown.version < least);
+            self.lists.record(Instant::now(), 0);
+            if self.is_complete && !shown.is_complete {
+                self.faults.shorter += 1;
+                self.shorter.record(Instant::now(), 0);
+            }
+            service.newest = service.newest.max(shown.version);
+            member.versions[place] = shown.version.max(least);
+            member.complete[place] = shown.is_complete;
+            return;
+        }
+        self.faults.wrong += 1;
+    }
+
+    fn look_at(&mut self, number: usize) {
+        let member = &mut self.members[number];
+        if member.served.is_none() && member.is_served() {
+            member.served = Some(Instant::now());
+        }
+    }
+}
+
+impl Hears for Crew {
+    fn frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
+        let number = self.of_connection[connection];
+        match frame.kind {
+            FrameKind::Request { .. } if frame.class == received_data::CLASS.as_bytes() => {
+                self.on_push(number, frame.content);
+                wire::append_as(out, &self.acknowledgement, frame.request_id);
+            }
+            FrameKind::HeartbeatAck { .. } => {}
+            FrameKind::Response { .. } if is_taken(frame) => self.members[number].answered += 1,
+            _ => self.faults.wrong += 1,
+        }
+        self.look_at(number);
+    }
+
+    fn closed(&mut self, connection: usize) {
+        let number = self.of_connection[connection];
+        let member = &mut self.members[number];
+        member.answered = 0;
+        member.complete = [false; SUBSCRIPTIONS];
+        member.served = None;
+        member.moves += 1;
+        member.connection = None;
+        self.lost.push(number);
+    }
+}

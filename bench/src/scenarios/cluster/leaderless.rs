@@ -1,0 +1,52 @@
+//! All meta nodes are killed: the others publish and push as before.
+
+use std::io;
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::nodes::Nodes;
+use super::paths::Path;
+use crate::harness::host::Seats;
+use crate::report::{Report, quantile_ms, rounded};
+
+/// The table of this measurement.
+pub(super) const TITLE: &str = "cluster: no meta node lives";
+pub(super) const WITHOUT: &str = "no meta node";
+const ROLES: [&str; 6] = [
+    "meta",
+    "meta",
+    "meta",
+    "session,data",
+    "session,data",
+    "session,data",
+];
+
+/// Starts nodes of separate roles, and changes services for so long without a meta node; before, a fifth of that with all of them.
+pub(super) fn run(seats: Seats, length: Duration, report: &mut Report) -> io::Result<()> {
+    let mut nodes = Nodes::start(&ROLES, seats)?;
+    let mut path = Path::open(&nodes, &[3, 4, 5], "Leaderless")?;
+    let mut p50_before = None;
+    for (what, length) in [("three meta nodes", length / 5), (WITHOUT, length)] {
+        if what == WITHOUT {
+            nodes.kill(&[0, 1, 2]);
+        }
+        path.follow(|_, elapsed| Ok(elapsed >= length))?;
+        let times = path.take_shown();
+        let p50 = quantile_ms(&times, 0.5);
+        report.row(
+            TITLE,
+            json!({
+                "alive": what,
+                "seconds": rounded(length.as_secs_f64()),
+                "pushes": times.len(),
+                "p50_ms": p50,
+                "p99_ms": quantile_ms(&times, 0.99),
+                "max_ms": quantile_ms(&times, 1.0),
+                "p50_by_before": p50_before.map(|before: f64| rounded(p50 / before)),
+            }),
+        );
+        p50_before = Some(p50);
+    }
+    Ok(())
+}

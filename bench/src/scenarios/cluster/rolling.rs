@@ -1,0 +1,193 @@
+//! Nodes are restarted one after the other, as for an upgrade, under clients that find their servers as the published ones do.
+
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::io;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use super::fleet::{Fleet, Servers};
+use super::nodes::{ALL_ROLES, Nodes};
+use crate::harness::clients::Address;
+use crate::harness::host::Seats;
+use crate::harness::target::{self, Kind};
+use crate::report::{Report, ms, rounded};
+
+/// The table of it.
+pub(super) const TITLE: &str = "cluster: nodes are restarted one after the other";
+/// The table of nodes that give way to those of another build.
+pub(super) const UPGRADE_TITLE: &str = "cluster: nodes are upgraded one after the other, and back";
+/// A client asks for the servers every half a minute; each second others do. With few that ask, chance would spread their clients less evenly than
+/// so many clients that each ask for themselves.
+const LISTS: usize = 30 * ASK_TOGETHER;
+const ASK_TOGETHER: usize = 20;
+const ASK_EVERY: Duration = Duration::from_secs(1);
+/// How often the nodes are looked at.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// How far from the others a node's clients may be in number.
+const EVEN: f64 = 0.1;
+
+/// Restarts each node in order, and waits at most so long until the clients are spread evenly again.
+pub(super) fn run(
+    nodes: &mut Nodes,
+    clients: usize,
+    even_within: Duration,
+    report: &mut Report,
+) -> io::Result<()> {
+    let (mut fleet, mut known) = gather(nodes, clients)?;
+    let mut events = Vec::new();
+    for number in 0..nodes.count() {
+        restart(nodes, number, (&mut fleet, &mut known), &mut events)?;
+    }
+    let restarted = Instant::now();
+    fleet.roam(&mut known, |known| {
+        let is_over = restarted.elapsed() >= even_within;
+        Ok(is_over || known.look(nodes, |nodes| Ok(spread(nodes)? <= EVEN))?)
+    })?;
+    let even = restarted.elapsed();
+    fleet.draw(TITLE, &events, report);
+    let faults = fleet.take_faults();
+    let moves = fleet.moves();
+    report.row(
+        TITLE,
+        json!({
+            "clients": clients,
+            "even_after_ms": ms(even),
+            "spread_percent": (spread(nodes)? * 100.0).round(),
+            "most_reconnects_of_a_client": moves.iter().max(),
+            "reconnects_each": moves.iter().sum::<usize>() as f64 / clients as f64,
+            "shorter": faults.shorter,
+            "versions_back": faults.back,
+            "wrong": faults.wrong,
+        }),
+    );
+    Ok(())
+}
+
+/// Has nodes of the other build, `ROLLCALL_OTHER`, give way to those of this one, one after the other and under clients; and back.
+pub(super) fn upgrade(seats: Seats, clients: usize, report: &mut Report) -> io::Result<()> {
+    // Clients that nobody cares for meanwhile would count as gone.
+    target::binary()?;
+    let mut nodes = Nodes::start_as(Kind::Other, &[ALL_ROLES; 3], seats)?;
+    let (mut fleet, mut known) = gather(&nodes, clients)?;
+    let mut events = Vec::new();
+    for kind in [Kind::Rollcall, Kind::Other] {
+        nodes.kind = kind;
+        let started = Instant::now();
+        for number in 0..nodes.count() {
+            restart(&mut nodes, number, (&mut fleet, &mut known), &mut events)?;
+        }
+        let faults = fleet.take_faults();
+        report.row(
+            UPGRADE_TITLE,
+            json!({
+                "to": kind.name(),
+                "clients": clients,
+                "seconds": rounded(started.elapsed().as_secs_f64()),
+                "shorter": faults.shorter,
+                "versions_back": faults.back,
+                "wrong": faults.wrong,
+            }),
+        );
+    }
+    fleet.draw(UPGRADE_TITLE, &events, report);
+    Ok(())
+}
+
+/// So many clients, who know all nodes.
+fn gather(nodes: &Nodes, clients: usize) -> io::Result<(Fleet, Known)> {
+    let all = nodes.addresses();
+    Ok((Fleet::gather(clients, &all)?, Known::new(all)))
+}
+
+/// Has clients live on for so long: one that is asked to move takes another node.
+pub(super) fn live_on(nodes: &Nodes, fleet: &mut Fleet, time: Duration) -> io::Result<()> {
+    let end = Instant::now() + time;
+    let mut known = Known::new(nodes.addresses());
+    fleet.roam(&mut known, |known| {
+        known.look(nodes, |_| Ok(Instant::now() >= end))
+    })
+}
+
+/// Ends a node in order and starts it on what it left behind, as the build that is meant now; waits until every slot is where it shall be.
+fn restart(
+    nodes: &mut Nodes,
+    number: usize,
+    (fleet, known): (&mut Fleet, &mut Known),
+    events: &mut Vec<(Instant, String)>,
+) -> io::Result<()> {
+    let mut note = |what: &str| events.push((Instant::now(), format!("node{} {what}", number + 1)));
+    note("is to end");
+    nodes.terminate(number);
+    fleet.roam(known, |known| known.look(nodes, Nodes::has_ended(number)))?;
+    nodes.execute(number)?;
+    nodes.all_ready()?;
+    note("serves");
+    fleet.roam(known, |known| known.look(nodes, Nodes::is_settled))
+}
+
+/// By how much the clients of the node differ that is farthest from the average.
+fn spread(nodes: &Nodes) -> io::Result<f64> {
+    let counts = nodes.running();
+    let counts = counts.map(|(_, node)| node.metric("rollcall_connections"));
+    let counts = counts.collect::<io::Result<Vec<_>>>()?;
+    let average = counts.iter().sum::<u64>() as f64 / counts.len() as f64;
+    let apart = counts.iter().map(|it| (*it as f64 - average).abs());
+    Ok(apart.fold(0.0, f64::max) / average.max(1.0))
+}
+
+/// The servers that clients know, each group of them since another second.
+struct Known {
+    lists: Vec<Vec<Address>>,
+    next: usize,
+    /// With fixed keys, so that every run makes the same choices.
+    chance: BuildHasherDefault<DefaultHasher>,
+    choices: u64,
+    asked_at: Instant,
+    looked_at: Instant,
+}
+
+impl Known {
+    fn new(all: Vec<Address>) -> Self {
+        Self {
+            lists: vec![all; LISTS],
+            next: 0,
+            chance: BuildHasherDefault::new(),
+            choices: 0,
+            asked_at: Instant::now(),
+            looked_at: Instant::now(),
+        }
+    }
+
+    /// Whether something is so, looked at now and then; and the next clients ask for the servers.
+    fn look(
+        &mut self,
+        nodes: &Nodes,
+        is_so: impl Fn(&Nodes) -> io::Result<bool>,
+    ) -> io::Result<bool> {
+        if self.looked_at.elapsed() < LOOK_EVERY {
+            return Ok(false);
+        }
+        self.looked_at = Instant::now();
+        if self.asked_at.elapsed() >= ASK_EVERY {
+            self.asked_at += ASK_EVERY;
+            for _ in 0..ASK_TOGETHER {
+                self.next = (self.next + 1) % LISTS;
+                let told = nodes.servers()?;
+                // An empty list is no news for a client.
+                if !told.is_empty() {
+                    self.lists[self.next] = told;
+                }
+            }
+        }
+        is_so(nodes)
+    }
+}
+
+impl Servers for Known {
+    fn choose(&mut self, client: usize) -> Address {
+        self.choices += 1;
+        let list = &self.lists[client % LISTS];
+        list[self.chance.hash_one(self.choices) as usize % list.len()]
+    }
+}

@@ -1,0 +1,83 @@
+//! The owner of a third of the slots is killed: how soon others show a change of what it owned, and who leads if it did.
+
+use std::io;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use super::nodes::{self, Nodes};
+use super::paths::data_ids;
+use super::scene::Scene;
+use crate::harness::target::Target;
+use crate::report::{Report, median, ms};
+
+/// The table of this measurement.
+pub(super) const TITLE: &str = "cluster: the owner of a third of the slots is killed";
+/// Enough that every node owns some.
+const SERVICES: usize = 96;
+/// How often the nodes that are left are asked who leads.
+const LOOK_EVERY: Duration = Duration::from_millis(5);
+/// How long they may take to agree.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Kills one that leads, or one that does not, and has it back.
+pub(super) fn run(
+    nodes: &mut Nodes,
+    round: usize,
+    leads: bool,
+    report: &mut Report,
+) -> io::Result<()> {
+    let leader = nodes.leader()?;
+    let victim = if leads { leader } else { (leader + 1) % 3 };
+    let others = [(victim + 1) % 3, (victim + 2) % 3];
+    let addresses = others.map(|number| nodes.address(number));
+    let data_ids = data_ids(&format!("Takeover{round}{leads}"), SERVICES);
+    let mut scene = Scene::open(data_ids.clone(), addresses[0], &addresses)?;
+    let owners = nodes.owners(&data_ids)?;
+    let is_owned = |data_id: &str| owners.get(data_id) == Some(&victim);
+
+    let killed = Instant::now();
+    nodes.kill(&[victim]);
+    let left = others.map(|number| nodes.up(number).expect("it was not killed"));
+    let (shown, elected) = thread::scope(|scope| {
+        let elected = scope.spawn(|| leads.then(|| elected(&left)).transpose());
+        let shown = scene.change(is_owned).and_then(|()| scene.watch());
+        (shown, elected.join().expect("it only asks"))
+    });
+    shown?;
+    let elected = elected?;
+    let first = |data_id: &String| scene.shown(data_id).into_iter().flatten().min();
+    let owned = data_ids.iter().filter(|data_id| is_owned(data_id));
+    let mut took: Vec<_> = owned.filter_map(first).map(|at| ms(at - killed)).collect();
+    took.sort_by(f64::total_cmp);
+
+    nodes.execute(victim)?;
+    let settled = nodes.settle()?;
+    report.row(
+        TITLE,
+        json!({
+            "led": leads,
+            "round": round + 1,
+            "services": took.len(),
+            "first_ms": took.first(),
+            "p50_ms": median(took.iter().copied()),
+            "last_ms": took.last(),
+            "new_leader_ms": elected.map(|at| ms(at - killed)),
+            "settled_again_ms": ms(settled),
+        }),
+    );
+    Ok(())
+}
+
+/// When one of these leads.
+fn elected(left: &[&Target]) -> io::Result<Instant> {
+    let end = Instant::now() + PATIENCE;
+    while Instant::now() < end {
+        if left.iter().any(|node| nodes::leads(node)) {
+            return Ok(Instant::now());
+        }
+        thread::sleep(LOOK_EVERY);
+    }
+    Err(io::Error::other(format!("nobody leads after {PATIENCE:?}")))
+}

@@ -1,0 +1,217 @@
+//! Questions for one service, each as soon as one is answered, and how long each takes; beside a server that sends the same datagrams back.
+
+use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, TcpStream, UdpSocket};
+use std::time::{Duration, Instant};
+
+use hdrhistogram::Histogram;
+use rollcall_io::desk::Desk;
+use rollcall_io::executor::Ringer;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use serde_json::json;
+
+use crate::args::{Common, Dns};
+use crate::harness::host::Seats;
+use crate::harness::meter::{self, Meter, Window};
+use crate::harness::progress::Progress;
+use crate::harness::target::{Kind, Target};
+use crate::report::{Plot, Report, median, rounded};
+
+/// The table of this scenario.
+const TITLE: &str = "dns: questions for one service";
+/// A question for it, without its number.
+const QUESTION: &[u8] =
+    b"\x01\0\0\x01\0\0\0\0\0\0\x03com\x07example\x04Echo\x08rollcall\0\0\x01\0\x01";
+const SERVICE: &str = "com.example.Echo";
+/// Nobody waits longer for a datagram: it is lost.
+const PATIENCE: Timespec = Timespec {
+    tv_sec: 2,
+    tv_nsec: 0,
+};
+
+/// One server, and whoever asks it.
+struct Stage {
+    target: Target,
+    socket: UdpSocket,
+    desk: Desk,
+    asked_at: Vec<Instant>,
+    rounds: Vec<Round>,
+}
+
+struct Round {
+    answered: usize,
+    window: Window,
+    micros: Histogram<u64>,
+}
+
+/// Measures both in turns.
+pub(crate) fn run(
+    common: &Common,
+    options: &Dns,
+    seats: Seats,
+    report: &mut Report,
+) -> io::Result<()> {
+    for &outstanding in &options.outstanding {
+        let kinds = [Kind::ForDns, Kind::Echo].into_iter();
+        let stages = kinds.map(|kind| {
+            let target = Target::start(kind, seats, common.cores)?;
+            if kind == Kind::ForDns {
+                publish(&target, options.providers)?;
+            }
+            Stage::new(target, outstanding)
+        });
+        let mut stages: Vec<_> = stages.collect::<io::Result<_>>()?;
+        let progress = Progress::new("questions", common.rounds * stages.len());
+        for round in 0..common.rounds {
+            for stage in &mut stages {
+                progress.begin(format_args!("round {}, {}", round + 1, stage.target.name));
+                stage.round(Duration::from_millis(options.round_ms))?;
+                progress.step();
+            }
+        }
+        for stage in &stages {
+            stage.tell(&stages[0], outstanding, report);
+        }
+        draw(&stages, outstanding, report);
+    }
+    Ok(())
+}
+
+fn draw(stages: &[Stage], outstanding: usize, report: &mut Report) {
+    let times: Vec<_> = stages.iter().map(Stage::times).collect();
+    let names = stages.iter().map(|stage| stage.target.name.as_str());
+    let title = format!("Time to the answer, {outstanding} under way");
+    report.plot(TITLE, Plot::distribution(title, "ms", names.zip(&times)));
+}
+
+/// Has the service provided for as long as the run may take.
+fn publish(target: &Target, providers: u8) -> io::Result<()> {
+    let address = target.address_of_nacos_http()?.socket;
+    for provider in 1..=providers {
+        let mut stream = TcpStream::connect(address)?;
+        write!(
+            stream,
+            "PUT /v1/services/{SERVICE}/10.0.0.{provider}:80?ttl=3600 HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n"
+        )?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer)?;
+        if !answer.starts_with("HTTP/1.1 200") {
+            return Err(io::Error::other(format!("not published: {answer}")));
+        }
+    }
+    Ok(())
+}
+
+impl Stage {
+    /// Has each question answered once.
+    fn new(target: Target, outstanding: usize) -> io::Result<Self> {
+        let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
+        socket.connect(target.address.socket)?;
+        let mut stage = Self {
+            target,
+            desk: Desk::new(vec![socket.try_clone()?], &Ringer::new()?)?,
+            socket,
+            asked_at: vec![Instant::now(); outstanding],
+            rounds: Vec::new(),
+        };
+        stage.round(Duration::ZERO)?;
+        stage.rounds.clear();
+        Ok(stage)
+    }
+
+    /// Asks for so long, and waits for the last answers.
+    fn round(&mut self, length: Duration) -> io::Result<()> {
+        let (meter, start) = (Meter::start(&self.target), Instant::now());
+        let mut micros = Histogram::new(3).expect("a valid precision");
+        let (mut answered, mut under_way) = (0, self.asked_at.len());
+        for (number, asked_at) in self.asked_at.iter_mut().enumerate() {
+            *asked_at = Instant::now();
+            self.socket.send(&question(number))?;
+        }
+        while under_way > 0 {
+            let now = Instant::now();
+            let goes_on = now.duration_since(start) < length;
+            let asked_at = &mut self.asked_at;
+            let count = self.desk.serve(|_, answer, out| {
+                let number = answer
+                    .first_chunk()
+                    .map(|number| u16::from_be_bytes(*number));
+                let number = usize::from(number.unwrap_or_default());
+                let Some(asked_at) = asked_at.get_mut(number) else {
+                    return;
+                };
+                micros.saturating_record(asked_at.elapsed().as_micros() as u64);
+                answered += 1;
+                match goes_on {
+                    true => {
+                        *asked_at = now;
+                        out.extend(question(number));
+                    }
+                    false => under_way -= 1,
+                }
+            });
+            let mut waiting = [PollFd::new(&self.socket, PollFlags::IN)];
+            if count == 0 && poll(&mut waiting, Some(&PATIENCE))? == 0 {
+                let name = &self.target.name;
+                let lost = format!("{name}: {under_way} questions were never answered");
+                return Err(io::Error::other(lost));
+            }
+        }
+        self.rounds.push(Round {
+            answered,
+            window: meter.stop(),
+            micros,
+        });
+        Ok(())
+    }
+
+    /// Of all rounds, in nanoseconds.
+    fn times(&self) -> Histogram<u64> {
+        let mut all = Histogram::new(3).expect("a valid precision");
+        let rounds = self.rounds.iter();
+        for micros in rounds.flat_map(|round| round.micros.iter_recorded()) {
+            let nanos = micros.value_iterated_to() * 1_000;
+            all.record_n(nanos, micros.count_at_value())
+                .expect("it grows");
+        }
+        all
+    }
+
+    fn tell(&self, first: &Self, outstanding: usize, report: &mut Report) {
+        let rounds = &self.rounds;
+        let quantile = |at: f64| {
+            let each = rounds.iter();
+            median(each.map(|round| round.micros.value_at_quantile(at) as f64))
+        };
+        let pairs = first.rounds.iter().zip(rounds);
+        let ratios = pairs.map(|(ours, theirs)| ours.per_second() / theirs.per_second());
+        let is_first = std::ptr::eq(self, first);
+        let each = |round: &Round| round.window.server_us_each(round.answered);
+        let server_us = median(rounds.iter().map(|it| each(it).unwrap_or(f64::NAN)));
+        report.row(
+            TITLE,
+            json!({
+                "outstanding": outstanding,
+                "server": self.target.name,
+                "per_second": median(rounds.iter().map(Round::per_second)).round(),
+                "p50_us": quantile(0.5),
+                "p99_us": quantile(0.99),
+                "server_us": rounded(server_us),
+                "rate_ratio": (!is_first).then(|| rounded(median(ratios))),
+            }),
+        );
+        let windows: Vec<_> = rounds.iter().map(|round| round.window).collect();
+        meter::judge("questions", &self.target.name, &windows, report);
+    }
+}
+
+impl Round {
+    fn per_second(&self) -> f64 {
+        self.answered as f64 / self.window.wall.as_secs_f64()
+    }
+}
+
+fn question(number: usize) -> Vec<u8> {
+    let number = u16::try_from(number).expect("fewer are under way");
+    [&number.to_be_bytes(), QUESTION].concat()
+}

@@ -1,0 +1,322 @@
+//! As many registrations as the largest user of SOFARegistry has, or a part of them, on one server: what each takes, how it serves meanwhile, and
+//! how soon it is back from a kill.
+//!
+//! Ten million publishers and forty million subscriptions come on two million connections there. Here fewer sockets have more of each, where
+//! descriptors end; what the others would take is added, and both sums are shown.
+
+mod population;
+
+use std::io;
+use std::time::{Duration, Instant};
+
+use rollcall_core::stats::Stats;
+use serde_json::json;
+
+use crate::args::{Common, Full, Publish};
+use crate::harness::host::Seats;
+use crate::harness::process;
+use crate::harness::target::Target;
+use crate::report::{Moments, Plot, Report, median, ms, rounded};
+use crate::scenarios::fanout::{self, Length, Load};
+use crate::scenarios::goals::{at_least, at_most};
+use crate::scenarios::publish;
+use population::{CONNECTIONS, Population, Step};
+
+/// Of a change, while all of it is loaded.
+const SUBSCRIBERS: usize = 1_000;
+/// What the whole of it needs of a host, with the kernel's part and the load generator's.
+const HOST_BYTES: u64 = 16 << 30;
+/// Which part is taken where nobody says it, and the host has the memory.
+const EVERYDAY_PART: u64 = 8;
+/// Short turns in place of a long one, as for [`crate::scenarios::cores`].
+const ROUNDS: usize = 3;
+/// The tables.
+const EACH: &str = "box: what each takes";
+const KINDS: &str = "box: memory by kind, as the server tells it";
+const SERVING: &str = "box: serving meanwhile, beside an empty server";
+const KILLED: &str = "box: killed, and started again";
+
+/// Loads a server step by step, has it take turns with an empty one, and kills it.
+pub(crate) fn run(
+    common: &Common,
+    options: &Full,
+    seats: Seats,
+    report: &mut Report,
+) -> io::Result<()> {
+    let fits = rollcall_io::host::memory_bytes().map_or(1, |has| HOST_BYTES.div_ceil(has));
+    let part = options
+        .part
+        .map_or(fits.max(EVERYDAY_PART) as usize, usize::from);
+    let cores = seats.cpus.min(2);
+    let seats = seats
+        .apart
+        .map_or(seats.shared(), |apart| seats.with(apart));
+    let target = Target::start(common.spawn, seats, cores)?;
+    let mut all = Population::new(part)?;
+    let taken = fill(
+        &mut all,
+        &target,
+        Duration::from_millis(options.rest_ms),
+        report,
+    )?;
+    judge_memory(&all, &taken, report);
+    tell_kinds(&target, report)?;
+    let both = vec![target, Target::start(common.spawn, seats, cores)?];
+    let mut target = serve(both, &mut all, ROUNDS * common.rounds, report)?;
+    all.problem().into_iter().for_each(|it| report.problem(it));
+    // Their connections are open still, or the server would have taken them off.
+    let start = target.crash(seats, cores)?;
+    let replayed: u64 = start.replayed.iter().map(|core| core.publishers).sum();
+    if replayed < all.publishers() as u64 {
+        report.problem(format!(
+            "{replayed} of {} publishers are there after a kill",
+            all.publishers()
+        ));
+    }
+    report.row(
+        KILLED,
+        json!({"cores": cores, "publishers": replayed, "ready_ms": ms(start.took)}),
+    );
+    let whole = rounded(start.took.as_secs_f64() * (part * cores) as f64 / 2.0);
+    at_most(
+        report,
+        "ready after a kill, for all publishers and two cores",
+        " s",
+        Some(whole),
+        10.0,
+        5.0,
+    );
+    Ok(())
+}
+
+/// What a server took, in bytes.
+struct Taken {
+    empty: f64,
+    filled: f64,
+    /// For each of a step, beyond its text.
+    each: [f64; Step::ALL.len()],
+}
+
+/// Has everybody come.
+fn fill(
+    all: &mut Population,
+    target: &Target,
+    rest: Duration,
+    report: &mut Report,
+) -> io::Result<Taken> {
+    let resident = || (target.resident_kib().unwrap_or_default() << 10) as f64;
+    let empty = resident();
+    let mut taken = Taken {
+        empty,
+        filled: empty,
+        each: Default::default(),
+    };
+    let mut line = Vec::new();
+    for step in Step::ALL {
+        let begin = Instant::now();
+        let count = all.take(step, target, || {
+            line.push((Instant::now(), mib(resident())))
+        })?;
+        let took = begin.elapsed();
+        all.rest(rest)?;
+        let before = std::mem::replace(&mut taken.filled, resident());
+        let each = ((taken.filled - before) / count as f64).round();
+        taken.each[step as usize] = each - step.text_bytes() as f64;
+        report.row(
+            EACH,
+            json!({
+                "what": step.name(),
+                "count": count,
+                "seconds": rounded(took.as_secs_f64()),
+                "resident_mib": mib(taken.filled),
+                "bytes_each": each,
+                "overhead_bytes_each": taken.each[step as usize],
+            }),
+        );
+    }
+    let moments = Moments {
+        name: target.name.clone(),
+        lines: vec![line],
+    };
+    report.plot(
+        EACH,
+        Plot::over_time(
+            "Resident memory while they come".to_owned(),
+            "MiB",
+            vec![moments],
+        ),
+    );
+    Ok(taken)
+}
+
+fn judge_memory(all: &Population, taken: &Taken, report: &mut Report) {
+    let each = |step: Step| taken.each[step as usize];
+    let on_sockets = taken.empty + (taken.filled - taken.empty) * all.part as f64;
+    let missing = CONNECTIONS.saturating_sub(all.sockets * all.part);
+    let whole = on_sockets + missing as f64 * each(Step::Connection);
+    let [on_sockets, whole] = [on_sockets, whole].map(|bytes| rounded(mib(bytes) / 1024.0));
+    report.headline(
+        format!("{whole} GiB"),
+        "for ten million publishers and forty million subscriptions on two million connections"
+            .to_owned(),
+        format!("by 1/{} of them on {} sockets", all.part, all.sockets),
+    );
+    let service = each(Step::Service) - each(Step::Publisher);
+    for (measure, unit, measured, must, stretch) in [
+        (
+            "memory for all of it, on fewer sockets",
+            " GiB",
+            on_sockets,
+            16.0,
+            12.0,
+        ),
+        (
+            "the same with two million connections",
+            " GiB",
+            whole,
+            16.0,
+            12.0,
+        ),
+        (
+            "of a subscription",
+            " B",
+            each(Step::Subscription),
+            280.0,
+            200.0,
+        ),
+        (
+            "of a publisher beyond its text",
+            " B",
+            each(Step::Publisher),
+            280.0,
+            200.0,
+        ),
+        ("of a service", " B", service, 600.0, 400.0),
+        (
+            "of an idle connection",
+            " B",
+            each(Step::Connection),
+            540.0,
+            400.0,
+        ),
+    ] {
+        at_most(report, measure, unit, Some(measured), must, stretch);
+    }
+}
+
+/// Holds what the server says of its memory, and the most that it ever had, against what it has.
+fn tell_kinds(target: &Target, report: &mut Report) -> io::Result<()> {
+    let resident = (target.resident_kib().unwrap_or_default() << 10) as f64;
+    let mut told = 0.0;
+    for (kind, _) in Stats::default().memory() {
+        let bytes = target.metric(&format!("rollcall_memory_bytes{{kind=\"{kind}\"}}"))? as f64;
+        report.row(KINDS, json!({"kind": kind, "mib": mib(bytes)}));
+        told += bytes;
+    }
+    let apart = rounded((told / resident - 1.0).abs() * 100.0);
+    at_most(
+        report,
+        "all kinds together, apart from resident memory by",
+        " %",
+        Some(apart),
+        10.0,
+        5.0,
+    );
+    let peak = target
+        .id()
+        .map(|id| rounded((process::peak_kib(id) << 10) as f64 / resident));
+    at_most(
+        report,
+        "the most memory while it grew, against that at rest",
+        "x",
+        peak,
+        1.25,
+        1.1,
+    );
+    Ok(())
+}
+
+/// Changes and registrations of others, by turns with those of an empty server; gives the loaded one back.
+fn serve(
+    both: Vec<Target>,
+    all: &mut Population,
+    rounds: usize,
+    report: &mut Report,
+) -> io::Result<Target> {
+    all.ping()?;
+    let load = Load {
+        subscribers: SUBSCRIBERS,
+        payload: 1 << 10,
+        length: Length::usual(SUBSCRIBERS),
+    };
+    let stages = fanout::turns(both, load, rounds)?;
+    stages
+        .iter()
+        .filter_map(fanout::Stage::problem)
+        .for_each(|it| report.problem(it));
+    let times = [0, 1].map(|stage| {
+        stages[stage]
+            .rounds
+            .iter()
+            .map(fanout::Round::p50_ms)
+            .collect()
+    });
+    let time = tell("change until 1,000 have it, ms", times, report);
+    at_most(
+        report,
+        "change until 1,000 have it, against an empty server",
+        "x",
+        Some(time),
+        1.2,
+        1.05,
+    );
+
+    all.ping()?;
+    let both = stages.into_iter().map(|stage| stage.target).collect();
+    let options = Publish {
+        connections: 64,
+        outstanding: Vec::new(),
+        payload: publish::TEXT_BYTES,
+        round_ms: 200,
+        subscriber: false,
+        spread: false,
+    };
+    let mut stages = publish::turns(both, &options, 32, rounds)?;
+    stages
+        .iter()
+        .filter_map(publish::Stage::problem)
+        .for_each(|it| report.problem(it));
+    let rates = [0, 1].map(|stage| {
+        stages[stage]
+            .rounds
+            .iter()
+            .map(publish::Round::per_second)
+            .collect()
+    });
+    let rate = tell("registrations/s", rates, report);
+    at_least(
+        report,
+        "registrations/s, against an empty server",
+        "x",
+        Some(rate),
+        0.8,
+        0.95,
+    );
+    Ok(stages.swap_remove(0).target)
+}
+
+/// Adds a row for the rounds of both, and gives the median of their ratios.
+fn tell(what: &str, [loaded, empty]: [Vec<f64>; 2], report: &mut Report) -> f64 {
+    let ratios = loaded.iter().zip(&empty).map(|(one, other)| one / other);
+    let by_empty = rounded(median(ratios));
+    let [loaded, empty] = [loaded, empty].map(|rounds| rounded(median(rounds)));
+    report.row(
+        SERVING,
+        json!({"what": what, "loaded": loaded, "empty": empty, "by_empty": by_empty}),
+    );
+    by_empty
+}
+
+fn mib(bytes: f64) -> f64 {
+    rounded(bytes / f64::from(1 << 20))
+}

@@ -1,0 +1,368 @@
+//! What others wait while one core pushes to many, back to back: registrations and heartbeats on connections of their own.
+//!
+//! They are sent at fixed times by a thread that runs before the one that receives the pushes, because both share the client's CPU: what is
+//! measured is how long the server takes, not how long the load generator is busy. Latencies count from when each was due.
+
+use std::io;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use hdrhistogram::Histogram;
+use rollcall_core::protocol::bolt::{Frame, Kind};
+use rollcall_core::protocol::sofa::Boxes;
+use serde_json::json;
+
+use crate::args::{Common, Neighbours};
+use crate::harness::clients::{Address, Clients, Hears};
+use crate::harness::crowd::{Crowd, is_taken};
+use crate::harness::host::{self, Seats};
+use crate::harness::meter::{Meter, Window};
+use crate::harness::progress::Progress;
+use crate::harness::target::Target;
+use crate::harness::timeline::{Timeline, nanos, times};
+use crate::harness::wire::{self, Registration};
+use crate::report::{Plot, Report, bytes, quantile_ms, rounded, shown};
+use crate::scenarios::fanout::Stage;
+
+/// Connections that register and beat in turn; many, so that none has two questions open while the server is slow.
+const CONNECTIONS: usize = 100;
+/// How long the last answers may take.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// The quiet time is this part of the loaded one.
+const QUIET_PART: u32 = 4;
+/// Registration ids of the quiet time and of the loaded one: the versions begin anew with each, which nobody's may.
+const QUIET: u16 = 4;
+const BUSY: u16 = 5;
+const LISTED: u16 = 6;
+/// What each publisher of the long list publishes, and who is told of each change of it.
+const LISTED_TEXT: usize = 1_700;
+const LISTENERS: usize = 100;
+/// Publishers on one connection.
+const PUBLISHERS_EACH: usize = 1_000;
+/// The table of this scenario.
+pub(crate) const TITLE: &str = "neighbours: others, while one core pushes to many back to back";
+/// What others are called in the table when the server pushes.
+pub(crate) const LOADED: &str = "back to back";
+/// The same when what it pushes is a list of many publishers.
+pub(crate) const LONG: &str = "a long list";
+
+/// Watches the others without load, then with it.
+pub(crate) fn run(
+    common: &Common,
+    options: &Neighbours,
+    seats: Seats,
+    report: &mut Report,
+) -> io::Result<()> {
+    let loaded = Duration::from_millis(options.load_ms);
+    for target in Target::all(common, seats)? {
+        let progress = Progress::new(format!("neighbours, {}", target.name), 4);
+        progress.begin(format_args!("{} subscribers come", options.subscribers));
+        let mut stage = Stage::set_up(target, options.subscribers)?;
+        progress.step();
+        progress.begin("others alone");
+        let others = (stage.target.address, options.rate);
+        let meter = Meter::start(&stage.target);
+        let quiet = watch(meter, others, loaded / QUIET_PART, QUIET, None)?;
+        progress.step();
+        progress.begin("others while it pushes");
+        let meter = Meter::start(&stage.target);
+        let mut push = || stage.deliver(options.payload).map(|_| options.subscribers);
+        let busy = watch(meter, others, loaded, BUSY, Some(&mut push))?;
+        progress.step();
+        let load = (options.subscribers, options.payload);
+        tell(&stage.target, load, "none", &quiet, report);
+        tell(&stage.target, load, LOADED, &busy, report);
+        if options.listed > 0 {
+            progress.begin("others while it pushes a long list");
+            let mut list = LongList::set_up(&stage.target, options.listed)?;
+            let meter = Meter::start(&stage.target);
+            let beside = watch(meter, others, loaded, LISTED, Some(&mut || list.push()))?;
+            let load = (LISTENERS, options.listed * LISTED_TEXT);
+            tell(&stage.target, load, LONG, &beside, report);
+            list.crowd
+                .problem()
+                .into_iter()
+                .for_each(|it| report.problem(it));
+        }
+        drop(progress);
+        draw(&stage, options, &quiet.waits, &busy.waits, report);
+        stage
+            .problem()
+            .into_iter()
+            .for_each(|problem| report.problem(problem));
+    }
+    Ok(())
+}
+
+/// What was seen in one stretch of time.
+struct Watched {
+    waits: Waits,
+    pushes: usize,
+    window: Window,
+}
+
+/// Makes a change, waits until everybody has it, and tells how many pushes that were.
+type Push<'a> = &'a mut dyn FnMut() -> io::Result<usize>;
+
+/// Watches the others for so long, while changes follow each other if there are any.
+fn watch(
+    meter: Meter,
+    (address, rate): (Address, u32),
+    long: Duration,
+    kind: u16,
+    mut push: Option<Push<'_>>,
+) -> io::Result<Watched> {
+    let mut pushes = 0;
+    let waits = thread::scope(|scope| {
+        let others = scope.spawn(move || Waits::of(address, rate, long, kind));
+        while let Some(push) = push.as_mut().filter(|_| !others.is_finished()) {
+            pushes += push()?;
+        }
+        others
+            .join()
+            .unwrap_or_else(|_| Err(io::Error::other("the thread of the others panicked")))
+    })?;
+    Ok(Watched {
+        waits,
+        pushes,
+        window: meter.stop(),
+    })
+}
+
+/// A service whose list is long, and all of it in each push.
+struct LongList {
+    clients: Clients,
+    crowd: Crowd,
+    changes: usize,
+}
+
+impl LongList {
+    fn set_up(target: &Target, publishers: usize) -> io::Result<Self> {
+        let (mut clients, mut crowd) = (Clients::new()?, Crowd::default());
+        let connections = clients.connect(target.address, publishers.div_ceil(PUBLISHERS_EACH))?;
+        crowd.register(&mut clients, connections, 0, |connection, frames| {
+            let first = connection * PUBLISHERS_EACH;
+            let last = publishers.min(first + PUBLISHERS_EACH);
+            (first..last).for_each(|number| publish(number, number, 1, frames));
+            last - first
+        })?;
+        let listeners = clients.connect(target.address, LISTENERS)?;
+        crowd.register(&mut clients, listeners, 1, |connection, frames| {
+            listed(8, connection, 1).subscribe(0, frames);
+            1
+        })?;
+        Ok(Self {
+            clients,
+            crowd,
+            changes: 0,
+        })
+    }
+
+    fn push(&mut self) -> io::Result<usize> {
+        self.changes += 1;
+        let mut frame = Vec::new();
+        publish(0, self.changes, 1 + self.changes, &mut frame);
+        self.clients.send(0, &frame)?;
+        let pushes = self.crowd.pushes + LISTENERS;
+        let all_have_it = |crowd: &Crowd| crowd.pushes >= pushes;
+        match self
+            .clients
+            .poll_until(PATIENCE, &mut self.crowd, all_have_it)?
+        {
+            true => Ok(LISTENERS),
+            false => Err(io::Error::other("a long list did not reach everybody")),
+        }
+    }
+}
+
+/// The registration of somebody in the long list.
+fn listed(kind: u16, number: usize, version: usize) -> Registration {
+    Registration {
+        data_id: "com.example.Long:1.0@DEFAULT".to_owned(),
+        register_id: wire::register_id(kind, number),
+        version: version as i64,
+    }
+}
+
+/// Has a publisher of the long list publish a text of this number.
+fn publish(publisher: usize, text: usize, version: usize, frames: &mut Vec<u8>) {
+    let text = wire::text(text as u64, LISTED_TEXT);
+    let boxes = [text.as_str()].into_iter().collect();
+    listed(7, publisher, version).publish(0, &boxes, frames);
+}
+
+/// What the others sent, and how long they waited.
+struct Waits {
+    due: Vec<Instant>,
+    registration: Histogram<u64>,
+    heartbeat: Histogram<u64>,
+    timeline: Timeline,
+    unanswered: usize,
+    wrong: usize,
+    runs_first: bool,
+}
+
+impl Waits {
+    /// Registers and beats by turns, each so often per second.
+    fn of(address: Address, rate: u32, long: Duration, kind: u16) -> io::Result<Self> {
+        let mut waits = Self {
+            due: Vec::new(),
+            registration: times(),
+            heartbeat: times(),
+            timeline: Timeline::default(),
+            unanswered: 0,
+            wrong: 0,
+            runs_first: host::run_first(),
+        };
+        let mut clients = Clients::new()?;
+        clients.connect(address, CONNECTIONS)?;
+        let period = Duration::from_secs(1) / (2 * rate.max(1));
+        let start = Instant::now();
+        waits.timeline.begin();
+        for number in 0.. {
+            let due = start + period * number;
+            if due > start + long {
+                break;
+            }
+            while Instant::now() < due {
+                clients.poll(due.saturating_duration_since(Instant::now()), &mut waits)?;
+            }
+            waits.due.push(due);
+            waits.unanswered += 1;
+            clients.send(number as usize % CONNECTIONS, &question(number, kind))?;
+        }
+        clients.poll_until(PATIENCE, &mut waits, |waits| waits.unanswered == 0)?;
+        Ok(waits)
+    }
+}
+
+/// Every other one is a registration; the number is its request id.
+fn question(number: u32, kind: u16) -> Vec<u8> {
+    let mut frame = Vec::new();
+    if number % 2 == 1 {
+        wire::heartbeat(number, &mut frame);
+        return frame;
+    }
+    let boxes: Boxes = [wire::text(u64::from(number), 64).as_str()]
+        .into_iter()
+        .collect();
+    let who = number as usize % CONNECTIONS;
+    let registration = Registration {
+        data_id: format!("com.example.Neighbour{who}:1.0@DEFAULT"),
+        register_id: wire::register_id(kind, who),
+        version: i64::from(number) + 1,
+    };
+    registration.publish(number, &boxes, &mut frame);
+    frame
+}
+
+impl Hears for Waits {
+    fn frame(&mut self, _: usize, frame: &Frame<'_>, _: &mut Vec<u8>) {
+        let times = match frame.kind {
+            Kind::Response { .. } if is_taken(frame) => &mut self.registration,
+            Kind::HeartbeatAck { .. } => &mut self.heartbeat,
+            _ => {
+                self.wrong += 1;
+                return;
+            }
+        };
+        let Some(due) = self.due.get(frame.request_id as usize) else {
+            self.wrong += 1;
+            return;
+        };
+        let now = Instant::now();
+        let nanos = nanos(now - *due);
+        times.saturating_record(nanos);
+        self.timeline.record(now, nanos);
+        self.unanswered -= 1;
+    }
+
+    fn closed(&mut self, _: usize) {
+        self.wrong += 1;
+    }
+}
+
+fn tell(
+    target: &Target,
+    (subscribers, bytes): (usize, usize),
+    load: &str,
+    seen: &Watched,
+    report: &mut Report,
+) {
+    let name = target.name.as_str();
+    let Watched {
+        waits,
+        pushes,
+        window,
+    } = seen;
+    report.row(
+        TITLE,
+        json!({
+            "subscribers": subscribers,
+            "bytes": bytes,
+            "server": name,
+            "pushes_to_many": load,
+            "pushes": pushes,
+            "registration_p50_ms": quantile_ms(&waits.registration, 0.5),
+            "registration_p99_ms": quantile_ms(&waits.registration, 0.99),
+            "heartbeat_p50_ms": quantile_ms(&waits.heartbeat, 0.5),
+            "heartbeat_p99_ms": quantile_ms(&waits.heartbeat, 0.99),
+            "max_ms": rounded(waits.registration.max().max(waits.heartbeat.max()) as f64 / 1e6),
+            "server_busy": window.server_busy().map(rounded),
+            "client_busy": rounded(window.client_busy()),
+        }),
+    );
+    if waits.wrong + waits.unanswered > 0 {
+        report.problem(format!(
+            "{name}: {} of the others were refused or cut, {} never answered",
+            waits.wrong, waits.unanswered
+        ));
+    }
+    if !waits.runs_first {
+        report.doubt(format!(
+            "{name}: no real-time priority for the others' thread: its latencies include the time in which the client receives pushes"
+        ));
+    }
+}
+
+fn draw(stage: &Stage, options: &Neighbours, quiet: &Waits, busy: &Waits, report: &mut Report) {
+    let many = format!(
+        "while {} x {} go out back to back",
+        shown(options.subscribers as f64),
+        bytes(options.payload)
+    );
+    for (what, times, alone) in [
+        ("registration", &busy.registration, &quiet.registration),
+        ("heartbeat", &busy.heartbeat, &quiet.heartbeat),
+    ] {
+        report.headline(
+            format!("{} ms", shown(quantile_ms(times, 0.99))),
+            format!("p99 of a {what} {many}"),
+            format!("alone {} ms", shown(quantile_ms(alone, 0.99))),
+        );
+    }
+    report.plot(
+        TITLE,
+        Plot::distribution(
+            format!("Time to the answer, {}", stage.target.name),
+            "ms",
+            [
+                ("registration", &busy.registration),
+                ("heartbeat", &busy.heartbeat),
+                ("registration, no pushes", &quiet.registration),
+                ("heartbeat, no pushes", &quiet.heartbeat),
+            ],
+        ),
+    );
+    report.plot(
+        TITLE,
+        Plot::over_time(
+            format!("Slowest of every 50 ms, {}", stage.target.name),
+            "ms",
+            vec![
+                quiet.timeline.slowest_ms("no pushes"),
+                busy.timeline.slowest_ms(LOADED),
+            ],
+        ),
+    );
+}

@@ -1,0 +1,47 @@
+//! How a client proves that it has a key, with each registration.
+
+use std::fmt;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use hmac::{Hmac, Mac};
+use sha2::Sha256;
+
+use super::signer;
+use crate::protocol::sofa::Credentials;
+
+/// A key as its owner has it.
+#[derive(Clone)]
+pub struct Signer {
+    name: Box<str>,
+    mac: Hmac<Sha256>,
+}
+
+impl Signer {
+    /// The key of this name.
+    pub fn new(name: &str, secret: &str) -> Self {
+        Self {
+            name: name.into(),
+            mac: signer(secret),
+        }
+    }
+
+    /// What proves it to servers for some minutes, for registrations of this instance.
+    pub fn sign<'a>(&'a self, instance_id: &'a str, now_ms: u64) -> Credentials<'a> {
+        let timestamp = now_ms.to_string();
+        let mac = self.mac.clone();
+        let mac = mac.chain_update(instance_id).chain_update(&timestamp);
+        Credentials {
+            access_key: (&*self.name).into(),
+            instance_id: instance_id.into(),
+            signature: STANDARD.encode(mac.finalize().into_bytes()).into(),
+            timestamp: timestamp.into(),
+        }
+    }
+}
+
+impl fmt::Debug for Signer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Signer").field(&self.name).finish()
+    }
+}

@@ -1,0 +1,404 @@
+//! Two sides that shake hands, and all who should not succeed.
+
+use super::super::hello::{Advertised, Identity, Protocols, Purpose, Roles};
+use super::*;
+use crate::model::names::NodeId;
+
+const WALL_MS: u64 = 1_800_000_000_000;
+const SECRET: &[u8] = b"correct-horse-battery";
+
+fn hello(node: u64) -> Hello {
+    Hello {
+        identity: Identity {
+            cluster: "prod".into(),
+            cluster_id: Some(77),
+            generation: 3,
+            node: NodeId(node),
+            name: format!("n{node}").into(),
+            incarnation: node * 100,
+            roles: Roles::ALL,
+            protocols: Protocols::OURS,
+            advertised: Advertised {
+                links: format!("10.0.0.{node}:9614").into(),
+                clients: None,
+            },
+        },
+        meant: Meant::Address("10.0.0.2:9614".into()),
+        purpose: Purpose::RAFT,
+        highest_stamp: 7,
+        wall_ms: WALL_MS,
+    }
+}
+
+fn secret(text: &[u8]) -> Option<Secret> {
+    Some(Secret::new(text).expect("long enough"))
+}
+
+/// Both sides, and what each wants the other to receive.
+struct Pair {
+    dialler: Handshake,
+    dialled: Handshake,
+    to_dialled: Vec<u8>,
+    to_dialler: Vec<u8>,
+}
+
+type Outcome = Result<Option<Peer>, Failed>;
+
+impl Pair {
+    fn new(dialler: Hello, dialled: Hello) -> Self {
+        Self::with_secrets((dialler, secret(SECRET)), (dialled, secret(SECRET)))
+    }
+
+    fn with_secrets(dialler: (Hello, Option<Secret>), dialled: (Hello, Option<Secret>)) -> Self {
+        let mut to_dialled = Vec::new();
+        Self {
+            dialler: Handshake::dial(dialler.0, dialler.1, [1; 32], &mut to_dialled),
+            dialled: Handshake::answer(dialled.0, dialled.1, [2; 32]),
+            to_dialled,
+            to_dialler: Vec::new(),
+        }
+    }
+
+    /// Delivers until neither side has anything to say; `change` sees every delivery.
+    fn run(&mut self, mut change: impl FnMut(&mut Vec<u8>)) -> [Outcome; 2] {
+        let mut outcomes = [Ok(None), Ok(None)];
+        loop {
+            let mut to_dialled = std::mem::take(&mut self.to_dialled);
+            let mut to_dialler = std::mem::take(&mut self.to_dialler);
+            if to_dialled.is_empty() && to_dialler.is_empty() {
+                return outcomes;
+            }
+            deliver(
+                &mut self.dialled,
+                &mut to_dialled,
+                &mut change,
+                &mut self.to_dialler,
+                &mut outcomes[1],
+            );
+            deliver(
+                &mut self.dialler,
+                &mut to_dialler,
+                &mut change,
+                &mut self.to_dialled,
+                &mut outcomes[0],
+            );
+        }
+    }
+
+    fn outcomes(mut self) -> [Outcome; 2] {
+        self.run(|_| {})
+    }
+}
+
+fn deliver(
+    side: &mut Handshake,
+    bytes: &mut Vec<u8>,
+    change: &mut impl FnMut(&mut Vec<u8>),
+    out: &mut Vec<u8>,
+    outcome: &mut Outcome,
+) {
+    if bytes.is_empty() || !matches!(outcome, Ok(None)) {
+        return;
+    }
+    change(bytes);
+    *outcome = side
+        .receive(WALL_MS, bytes, out)
+        .map(|progress| progress.peer);
+}
+
+/// What both sides say of it: who refuses, and what the other hears.
+fn refused([dialler, dialled]: [Outcome; 2]) -> (Refusal, Reason) {
+    match (dialler, dialled) {
+        (Err(Failed::Refused(refusal)), Err(Failed::RefusedByPeer(reason)))
+        | (Err(Failed::RefusedByPeer(reason)), Err(Failed::Refused(refusal))) => (refusal, reason),
+        others => panic!("not refused by one side: {others:?}"),
+    }
+}
+
+fn reason(pair: Pair) -> Reason {
+    let (refusal, told) = refused(pair.outcomes());
+    assert_eq!(refusal.reason(), told);
+    told
+}
+
+#[test]
+fn two_nodes_of_a_cluster_know_each_other_afterwards() {
+    let [dialler, dialled] = Pair::new(hello(1), hello(2)).outcomes();
+
+    let (seen, seen_by) = (dialler.expect("no refusal"), dialled.expect("no refusal"));
+    let (seen, seen_by) = (seen.expect("a peer"), seen_by.expect("a peer"));
+    assert_eq!(seen.hello.identity, hello(2).identity);
+    assert_eq!(seen_by.hello, hello(1));
+    assert_eq!((seen.protocol, seen.clock_ahead_ms), (1, None));
+    assert_eq!(seen.hello.purpose, Purpose::RAFT);
+}
+
+#[test]
+fn bytes_that_come_one_by_one_are_as_good_and_what_is_behind_them_is_left() {
+    let mut first = Vec::new();
+    let mut dialler = Handshake::dial(hello(1), secret(SECRET), [1; 32], &mut first);
+    let mut dialled = Handshake::answer(hello(2), secret(SECRET), [2; 32]);
+    let drip = |side: &mut Handshake, bytes: Vec<u8>| {
+        let (mut held, mut out) = (Vec::new(), Vec::new());
+        let mut peer = None;
+        for byte in bytes {
+            held.push(byte);
+            let progress = side.receive(WALL_MS, &held, &mut out).expect("no refusal");
+            held.drain(..progress.used);
+            peer = peer.or(progress.peer);
+        }
+        (peer, out, held)
+    };
+
+    let (_, challenge, _) = drip(&mut dialled, first);
+    let (_, proof, _) = drip(&mut dialler, challenge);
+    let (_, welcome, _) = drip(&mut dialled, proof);
+    let (seen, mut confirm, _) = drip(&mut dialler, welcome);
+    let mut request = Vec::new();
+    Frame::bare(1, Kind::Request).encode(&mut request);
+    confirm.extend(&request);
+    let mut out = Vec::new();
+    let seen_by = dialled
+        .receive(WALL_MS, &confirm, &mut out)
+        .expect("no refusal");
+
+    assert!(seen.is_some() && seen_by.peer.is_some() && out.is_empty());
+    assert_eq!(confirm[seen_by.used..], request);
+}
+
+#[test]
+fn without_any_secret_nothing_is_proved_and_one_alone_is_not_enough() {
+    let none = Pair::with_secrets((hello(1), None), (hello(2), None));
+    let theirs = Pair::with_secrets((hello(1), secret(SECRET)), (hello(2), None));
+    let ours = Pair::with_secrets((hello(1), None), (hello(2), secret(SECRET)));
+    let differing = (hello(1), secret(b"correct-horse-batterY"));
+    let differing = Pair::with_secrets(differing, (hello(2), secret(SECRET)));
+
+    assert!(
+        none.outcomes()
+            .iter()
+            .all(|side| matches!(side, Ok(Some(_))))
+    );
+    for pair in [theirs, ours, differing] {
+        assert_eq!(reason(pair), Reason::Secret);
+    }
+}
+
+#[test]
+fn a_side_that_cannot_prove_itself_learns_no_name_and_no_address() {
+    let mut pair = Pair::with_secrets((hello(1), None), (hello(2), secret(SECRET)));
+    let mut heard = Vec::new();
+    let _ = pair.run(|bytes| heard.extend_from_slice(bytes));
+
+    let tells = |name: &[u8]| heard.windows(name.len()).any(|window| window == name);
+    assert!(tells(b"10.0.0.1:9614"), "the dialler says who it is");
+    assert!(!tells(b"n2") && !heard[..].ends_with(b"10.0.0.2:9614"));
+}
+
+#[test]
+fn each_that_we_may_not_have_is_refused_with_its_reason() {
+    let changed = |change: fn(&mut Hello)| {
+        let mut dialler = hello(1);
+        change(&mut dialler);
+        reason(Pair::new(dialler, hello(2)))
+    };
+    let meant = |node, incarnation| Meant::Node {
+        node: NodeId(node),
+        incarnation,
+    };
+
+    let newer = Protocols {
+        lowest: 9,
+        highest: 9,
+    };
+    assert_eq!(
+        changed(|one| one.identity.cluster = "test".into()),
+        Reason::Cluster
+    );
+    assert_eq!(
+        changed(|one| one.identity.cluster_id = Some(78)),
+        Reason::Cluster
+    );
+    assert_eq!(changed(|one| one.identity.generation = 2), Reason::Cluster);
+    assert_eq!(changed(|one| one.identity.node = NodeId(2)), Reason::Twin);
+    assert_eq!(changed(|one| one.wall_ms += 600_001), Reason::Clock);
+    assert_eq!(changed(|one| one.wall_ms -= 600_001), Reason::Clock);
+    for (meant, is_refused) in [
+        (meant(2, None), false),
+        (meant(2, Some(200)), false),
+        (meant(2, Some(199)), true),
+        (meant(3, None), true),
+    ] {
+        let dialler = Hello {
+            meant: meant.clone(),
+            ..hello(1)
+        };
+        let outcomes = Pair::new(dialler, hello(2)).outcomes();
+        assert_eq!(outcomes[0].is_err(), is_refused, "{meant}");
+    }
+    let mut dialler = hello(1);
+    dialler.identity.protocols = newer;
+    assert_eq!(reason(Pair::new(dialler, hello(2))), Reason::Version);
+    assert_eq!(reason(Pair::new(hello(2), hello(2))), Reason::Myself);
+}
+
+#[test]
+fn a_meta_node_of_an_earlier_generation_is_refused_and_learns_it_when_it_is_dialled() {
+    let mut early = hello(2);
+    early.identity.generation = 2;
+
+    let [_, dialled] = Pair::new(early.clone(), hello(1)).outcomes();
+    let refusal = Refusal::OldGeneration { theirs: 2, ours: 3 };
+    assert_eq!(dialled, Err(Failed::Refused(refusal)));
+
+    let [dialler, dialled] = Pair::new(hello(1), early.clone()).outcomes();
+    let refusal = Refusal::LaterGeneration { theirs: 3, ours: 2 };
+    assert_eq!(dialled, Err(Failed::Refused(refusal)));
+    assert_eq!(dialler, Err(Failed::RefusedByPeer(Reason::Cluster)));
+
+    early.identity.roles.meta = false;
+    let outcomes = Pair::new(hello(1), early).outcomes();
+    assert!(outcomes.iter().all(|side| matches!(side, Ok(Some(_)))));
+}
+
+#[test]
+fn a_node_before_the_foundation_of_its_cluster_is_taken_by_one_after_it() {
+    let mut fresh = hello(1);
+    fresh.identity.cluster_id = None;
+    fresh.identity.generation = 0;
+
+    let outcomes = Pair::new(fresh, hello(2)).outcomes();
+
+    assert!(outcomes.iter().all(|side| matches!(side, Ok(Some(_)))));
+}
+
+#[test]
+fn clocks_that_are_seconds_apart_are_told_of() {
+    let early = Hello {
+        wall_ms: WALL_MS - 1_001,
+        ..hello(1)
+    };
+
+    let [_, dialled] = Pair::new(early, hello(2)).outcomes();
+
+    let peer = dialled.expect("no refusal").expect("a peer");
+    assert_eq!(peer.clock_ahead_ms, Some(-1_001));
+}
+
+#[test]
+fn what_was_said_in_another_handshake_proves_nothing_in_this_one() {
+    let mut said = Vec::new();
+    let recorded = Pair::new(hello(1), hello(2)).run(|bytes| said.push(bytes.clone()));
+    assert!(recorded.iter().all(|side| matches!(side, Ok(Some(_)))));
+    let [first, _challenge, proof, _welcome, confirm] = &said[..] else {
+        panic!("{} deliveries", said.len());
+    };
+
+    let mut dialled = Handshake::answer(hello(2), secret(SECRET), [3; 32]);
+    let mut out = Vec::new();
+    dialled
+        .receive(WALL_MS, first, &mut out)
+        .expect("a hello is no proof");
+    let replayed = [&proof[..], confirm].concat();
+    let replayed = dialled.receive(WALL_MS, &replayed, &mut out);
+
+    let refusal = Refusal::Secret(SecretFault::Differs);
+    assert_eq!(replayed, Err(Failed::Refused(refusal)));
+}
+
+#[test]
+fn every_truncation_waits_and_every_flipped_bit_on_the_way_fails_or_waits() {
+    let mut lengths = Vec::new();
+    let _ = Pair::new(hello(1), hello(2)).run(|bytes| lengths.push(bytes.len()));
+
+    for (delivery, length) in lengths.into_iter().enumerate() {
+        for bit in 0..length * 8 {
+            let mut number = 0;
+            let outcomes = Pair::new(hello(1), hello(2)).run(|bytes| {
+                if number == delivery {
+                    bytes[bit / 8] ^= 1 << (bit % 8);
+                }
+                number += 1;
+            });
+            let both = outcomes.iter().all(|side| matches!(side, Ok(Some(_))));
+            assert!(!both, "delivery {delivery}, bit {bit}: {outcomes:?}");
+        }
+        for kept in 0..length {
+            let mut number = 0;
+            let outcomes = Pair::new(hello(1), hello(2)).run(|bytes| {
+                if number == delivery {
+                    bytes.truncate(kept);
+                }
+                number += 1;
+            });
+            assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
+            assert!(outcomes.iter().any(|side| side == &Ok(None)));
+        }
+    }
+}
+
+#[test]
+fn whoever_changes_a_word_on_the_way_and_sums_anew_is_found_out() {
+    // The checksum is for the cable; the proofs are for whoever stands between the two.
+    for delivery in 0..5 {
+        let mut number = 0;
+        let outcomes = Pair::new(hello(1), hello(2)).run(|bytes| {
+            if number == delivery {
+                let (seen, _) = decode(bytes, LINK_HELLO_BYTES_MAX)
+                    .expect("sound")
+                    .expect("whole");
+                let mut body = seen.body.to_vec();
+                *body.last_mut().expect("a body") ^= 1;
+                let mut forged = Vec::new();
+                Frame {
+                    body: &body,
+                    ..seen
+                }
+                .encode(&mut forged);
+                *bytes = forged;
+            }
+            number += 1;
+        });
+        let both = outcomes.iter().all(|side| matches!(side, Ok(Some(_))));
+        assert!(!both, "delivery {delivery}: {outcomes:?}");
+    }
+}
+
+#[test]
+fn rubbish_and_what_comes_out_of_turn_is_answered_with_nothing() {
+    let mut magic = Vec::new();
+    frame(Kind::Hello, &[0; 200]).encode(&mut magic);
+    let mut early = Vec::new();
+    frame(Kind::Proof, &[0; 32]).encode(&mut early);
+    let http = b"GET / HTTP/1.1\r\nHost: n2\r\n\r\n".to_vec();
+    let mut long = vec![0; 20];
+    long[..4].copy_from_slice(&(LINK_HELLO_BYTES_MAX as u32 + 1).to_le_bytes());
+
+    for bytes in [magic, early, http, long] {
+        let mut dialled = Handshake::answer(hello(2), secret(SECRET), [2; 32]);
+        let mut out = Vec::new();
+        let failed = dialled
+            .receive(WALL_MS, &bytes, &mut out)
+            .expect_err("rubbish");
+        assert!(
+            matches!(failed, Failed::Refused(Refusal::Rubbish(_))),
+            "{failed}"
+        );
+        assert!(out.is_empty(), "{out:?}");
+    }
+}
+
+#[test]
+fn dialling_an_overlong_address_fails_the_handshake() {
+    let meant = Meant::Address("x".repeat(LINK_HELLO_BYTES_MAX).into());
+    assert_eq!(Meant::decode(&meant.encode()).as_ref(), Some(&meant));
+
+    let [_, dialled] = Pair::new(Hello { meant, ..hello(1) }, hello(2)).outcomes();
+
+    assert!(matches!(
+        dialled,
+        Err(Failed::Refused(Refusal::Rubbish(
+            FrameError::TooLong { .. }
+        )))
+    ));
+}

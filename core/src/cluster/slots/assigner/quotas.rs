@@ -1,0 +1,82 @@
+//! How many of some seats each node gets: by its weight, to within one.
+
+use std::cmp::Reverse;
+
+use super::Candidate;
+
+/// Divides so many seats. No node gets more than it may, and those beyond the whole parts stay with nodes that have one already: a division that
+/// was carried out divides the same again.
+///
+/// # Panics
+/// If all together may not have so many.
+pub(super) fn quotas(
+    nodes: &[Candidate],
+    present: &[usize],
+    may_have: &[usize],
+    seats: usize,
+) -> Vec<usize> {
+    let mut quotas = may_have.to_vec();
+    let (mut left, mut weight) = (seats, total(nodes.iter()));
+    let mut sharing: Vec<usize> = (0..nodes.len()).collect();
+    // Who cannot take its part leaves more to the others, of whom another may then be full.
+    while let Some(full) = sharing
+        .iter()
+        .position(|&node| may_have[node] * weight <= left * usize::from(nodes[node].weight))
+    {
+        let node = sharing.swap_remove(full);
+        left = left.checked_sub(may_have[node]).expect("enough may be had");
+        weight -= usize::from(nodes[node].weight);
+    }
+    let whole = |node: usize| left * usize::from(nodes[node].weight) / weight;
+    let beyond = |node: usize| left * usize::from(nodes[node].weight) % weight;
+    sharing.sort_by_key(|&node| {
+        let has_it = present[node] > whole(node) && beyond(node) > 0;
+        (Reverse(has_it), Reverse(beyond(node)), node)
+    });
+    let over = left - sharing.iter().map(|&node| whole(node)).sum::<usize>();
+    for (rank, &node) in sharing.iter().enumerate() {
+        quotas[node] = whole(node) + usize::from(rank < over);
+    }
+    quotas
+}
+
+fn total<'a>(nodes: impl Iterator<Item = &'a Candidate>) -> usize {
+    nodes.map(|node| usize::from(node.weight)).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::names::NodeId;
+
+    fn nodes(weights: &[u16]) -> Vec<Candidate> {
+        let nodes = weights.iter().zip(1..).map(|(&weight, id)| Candidate {
+            id: NodeId(id),
+            weight,
+        });
+        nodes.collect()
+    }
+
+    #[test]
+    fn parts_are_by_weight_and_what_is_over_stays_where_it_is() {
+        let three = nodes(&[1, 1, 1]);
+        assert_eq!(quotas(&three, &[0; 3], &[16; 3], 16), [6, 5, 5]);
+        assert_eq!(quotas(&three, &[0, 0, 6], &[16; 3], 16), [5, 5, 6]);
+        assert_eq!(
+            quotas(&nodes(&[4, 2, 1]), &[0; 3], &[70; 3], 70),
+            [40, 20, 10]
+        );
+    }
+
+    #[test]
+    fn who_is_full_leaves_its_part_to_the_others() {
+        assert_eq!(
+            quotas(&nodes(&[8, 1, 1]), &[0; 3], &[10; 3], 20),
+            [10, 5, 5]
+        );
+        assert_eq!(
+            quotas(&nodes(&[8, 1, 1]), &[0; 3], &[2, 8, 10], 20),
+            [2, 8, 10]
+        );
+    }
+}

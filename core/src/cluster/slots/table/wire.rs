@@ -1,0 +1,197 @@
+//! A table as it travels: nodes stand in its rows as places in one list, so that all slots with three copies take less than 256 KiB whatever ids
+//! nodes have.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Counter, Epoch, Follower, Keeper, Kept, Node, Row, SessionNode, Table};
+use crate::model::names::NodeId;
+
+/// Everything in a table.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Parts {
+    epoch: Epoch,
+    nodes: Vec<Node>,
+    sessions: Vec<SessionNode>,
+    /// All nodes that stand in rows, those that are down too, in the order of their ids.
+    named: Vec<NodeId>,
+    rows: Vec<PackedRow>,
+}
+
+/// A row, its nodes as places among the named ones.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct PackedRow {
+    owner: u16,
+    counter: Counter,
+    is_whole: bool,
+    is_complete: bool,
+    from: Option<u16>,
+    first_replica: Option<u16>,
+    followers: Vec<(u16, Epoch, bool)>,
+    keepers: Vec<(u16, Kept)>,
+}
+
+impl From<Table> for Parts {
+    fn from(table: Table) -> Self {
+        let Table {
+            epoch,
+            nodes,
+            sessions,
+            count: _,
+            rows,
+        } = table;
+        let rows = || rows.iter().flat_map(|part| &**part);
+        let mut named: Vec<_> = rows()
+            .flat_map(|row| {
+                let keepers = row.keepers.iter().map(|keeper| keeper.node);
+                row.holders().chain(row.from).chain(keepers)
+            })
+            .collect();
+        named.sort_unstable();
+        named.dedup();
+        let place = |node: NodeId| {
+            let place = named
+                .binary_search(&node)
+                .expect("every node of a row is named");
+            u16::try_from(place).expect("few nodes")
+        };
+        let rows = rows().map(|row| PackedRow {
+            owner: place(row.owner),
+            counter: row.counter,
+            is_whole: row.is_whole,
+            is_complete: row.is_complete,
+            from: row.from.map(place),
+            first_replica: row.first_replica.map(place),
+            followers: row
+                .followers
+                .iter()
+                .map(|follower| (place(follower.node), follower.since, follower.is_learner))
+                .collect(),
+            keepers: row
+                .keepers
+                .iter()
+                .map(|keeper| (place(keeper.node), keeper.has))
+                .collect(),
+        });
+        Self {
+            epoch,
+            rows: rows.collect(),
+            nodes,
+            sessions,
+            named,
+        }
+    }
+}
+
+impl TryFrom<Parts> for Table {
+    type Error = String;
+
+    fn try_from(parts: Parts) -> Result<Self, String> {
+        let named = &parts.named;
+        let rows: Result<Vec<_>, _> = parts.rows.iter().map(|row| row.unpack(named)).collect();
+        Self::checked(parts.epoch, parts.nodes, parts.sessions, rows?)
+    }
+}
+
+impl PackedRow {
+    fn unpack(&self, named: &[NodeId]) -> Result<Row, String> {
+        let node = |place: u16| {
+            let node = named.get(usize::from(place)).copied();
+            node.ok_or_else(|| {
+                format!(
+                    "a slot table row refers to node index {place}, but only {} nodes are listed",
+                    named.len()
+                )
+            })
+        };
+        let followers = self.followers.iter().map(|&(place, since, is_learner)| {
+            Ok(Follower {
+                node: node(place)?,
+                since,
+                is_learner,
+            })
+        });
+        let keepers = self.keepers.iter().map(|&(place, has)| {
+            Ok(Keeper {
+                node: node(place)?,
+                has,
+            })
+        });
+        Ok(Row {
+            owner: node(self.owner)?,
+            counter: self.counter,
+            is_whole: self.is_whole,
+            is_complete: self.is_complete,
+            from: self.from.map(node).transpose()?,
+            first_replica: self.first_replica.map(node).transpose()?,
+            followers: followers.collect::<Result<_, String>>()?,
+            keepers: keepers.collect::<Result<_, String>>()?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bincode::Options;
+
+    use super::super::tests::{node, table};
+    use super::*;
+    use crate::cluster::slots::SlotCount;
+    use crate::cluster::slots::assigner::found;
+
+    fn bytes(it: &impl Serialize) -> Vec<u8> {
+        bincode::DefaultOptions::new()
+            .serialize(it)
+            .expect("it encodes")
+    }
+
+    fn read(bytes: &[u8]) -> Result<Table, bincode::Error> {
+        bincode::DefaultOptions::new().deserialize(bytes)
+    }
+
+    #[test]
+    fn round_trip() {
+        let table = table();
+
+        assert_eq!(read(&bytes(&table)).expect("it decodes"), table);
+    }
+
+    #[test]
+    fn every_truncation_is_an_error() {
+        let bytes = bytes(&table());
+
+        for len in 0..bytes.len() {
+            assert!(read(&bytes[..len]).is_err(), "{len} of {}", bytes.len());
+        }
+    }
+
+    #[test]
+    fn a_table_of_all_slots_with_three_copies_takes_less_than_256_kib() {
+        let nodes: Vec<_> = (1..=8).map(|id| node(id << 40)).collect();
+        let wanted = found(&nodes, SlotCount::DEFAULT, 3);
+
+        let bytes = bytes(&Table::founded(nodes, Vec::new(), &wanted));
+
+        assert!(bytes.len() < 256 << 10, "{}", bytes.len());
+    }
+
+    #[test]
+    fn what_is_no_table_is_refused() {
+        let parts = || Parts::from(table());
+        let without_a_row = Parts {
+            rows: parts().rows[1..].to_vec(),
+            ..parts()
+        };
+        let with_a_double = Parts {
+            nodes: vec![node(1), node(2), node(1)],
+            ..parts()
+        };
+        let of_nobody = Parts {
+            named: parts().named[1..].to_vec(),
+            ..parts()
+        };
+
+        for parts in [without_a_row, with_a_double, of_nobody] {
+            assert!(read(&bytes(&parts)).is_err(), "{parts:?}");
+        }
+    }
+}

@@ -1,0 +1,568 @@
+//! How far this node is with one slot that it owns: whether it may speak, who has copies, and what waits for the first of them.
+//!
+//! ```text
+//! taken over unplanned: declaring ──► complete      once every living session has said what it claims
+//! taken over planned:   following ──► complete      once the last owner has sealed its stream and all of that is here
+//! ```
+//!
+//! Only a complete owner tells anything, and only what the first replica has: whoever takes over next has all that was ever told.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use crate::cluster::digest::Digest;
+use crate::cluster::exchange::{ToData, ToSession};
+use crate::cluster::replication::Position;
+use crate::cluster::resync::{Declare, Shown};
+use crate::cluster::slots::{Counter, Epoch, Level, Row, Slot, Table};
+use crate::limits;
+use crate::machine::Instant;
+use crate::model::names::{DataInfoId, Incarnation, Member, NodeId, RegisterId};
+use crate::model::version::DatumVersion;
+
+use super::previous_replicas::Keepers;
+
+/// How far the owner of a slot is.
+#[derive(Debug)]
+pub(in crate::data) enum Mode {
+    /// It waits for the word of every living session.
+    Declaring {
+        /// Who has given it, and in which life.
+        declared: BTreeMap<NodeId, Incarnation>,
+        /// Whoever has not is asked then.
+        ask_at: Instant,
+        /// From then on an owner that has all that was ever told goes on without them.
+        until: Instant,
+    },
+    /// It waits for the rest of the last owner's stream.
+    Following {
+        /// Where that ends, once it is known.
+        sealed: Option<Position>,
+    },
+    /// It has everything.
+    Complete,
+}
+
+/// What a session says to an owner that may have to wait.
+#[derive(Debug)]
+pub(in crate::data) enum Said {
+    Told(ToData),
+    Declared(Declare),
+    /// All that it would declare, as a sum.
+    Summed(Digest),
+}
+
+/// One slot that this node owns.
+#[derive(Debug)]
+pub(in crate::data) struct Ownership {
+    pub(in crate::data) counter: Counter,
+    pub(in crate::data) mode: Mode,
+    /// This node was first replica when it took over: it has all that was ever told.
+    pub(in crate::data) is_whole: bool,
+    /// Who had the slot and may have more of it.
+    pub(in crate::data) keepers: Keepers,
+    /// The last step that was taken.
+    position: Position,
+    /// What is different since, by what it is about.
+    pub(in crate::data) dirty: BTreeSet<(DataInfoId, Option<RegisterId>)>,
+    pub(in crate::data) streams: Streams,
+    /// What sessions say that only a complete owner takes.
+    held: VecDeque<(Member, Said)>,
+    /// The newest lists that sessions show, where this node may lack something of them.
+    shown: BTreeMap<DataInfoId, Shown>,
+    /// The versions that lists had here when it took over, in that case.
+    pub(in crate::data) inherited: BTreeMap<DataInfoId, DatumVersion>,
+    /// Who asked for a list before the owner was complete.
+    pub(in crate::data) asking: Vec<(Member, DataInfoId, DatumVersion)>,
+    /// What is said once the first replica has this position.
+    waiting: VecDeque<(Position, Member, ToSession)>,
+    /// How many of that are notices.
+    notices_waiting: usize,
+    /// Changed while a notice waits: told together behind it.
+    pub(in crate::data) untold: BTreeSet<DataInfoId>,
+}
+
+/// Who gets copies of a slot.
+#[derive(Debug, Default)]
+pub(in crate::data) struct Streams {
+    all: Vec<Stream>,
+    first: Option<NodeId>,
+    learner: Option<(NodeId, Epoch)>,
+    /// The learner was level: from then on it is waited for as well.
+    waits_for_both: bool,
+    attempts: u64,
+}
+
+/// The copy that one node gets.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::data) struct Stream {
+    pub(in crate::data) node: NodeId,
+    pub(in crate::data) incarnation: Incarnation,
+    pub(in crate::data) attempt: u64,
+    /// It had its turn: it gets each step from there on.
+    is_sent: bool,
+    has: Option<Position>,
+}
+
+impl Ownership {
+    /// How much is said once the first replica has what it is about.
+    pub(in crate::data) fn waiting(&self) -> usize {
+        self.waiting.len()
+    }
+
+    /// One that begins, with a copy that follows the last owner or without.
+    pub(in crate::data) fn new(now: Instant, row: &Row, has_copy: bool) -> Self {
+        Self {
+            counter: row.counter,
+            is_whole: row.is_whole,
+            keepers: Keepers::new(now, has_copy),
+            mode: match row.from {
+                Some(_) => Mode::Following { sealed: None },
+                None => Mode::declaring(now),
+            },
+            position: Position::default(),
+            dirty: BTreeSet::new(),
+            streams: Streams::default(),
+            held: VecDeque::new(),
+            shown: BTreeMap::new(),
+            inherited: BTreeMap::new(),
+            asking: Vec::new(),
+            waiting: VecDeque::new(),
+            notices_waiting: 0,
+            untold: BTreeSet::new(),
+        }
+    }
+
+    pub(in crate::data) fn is_complete(&self) -> bool {
+        matches!(self.mode, Mode::Complete)
+    }
+
+    /// Whether it may go on without those who have not declared: whoever was no first replica may lack what only they can tell.
+    pub(in crate::data) fn has_waited_enough(&self, now: Instant) -> bool {
+        match self.mode {
+            Mode::Declaring { until, .. } => self.is_whole && until <= now,
+            Mode::Following { .. } | Mode::Complete => false,
+        }
+    }
+
+    /// Whether every living session has given its word, and nobody is waited for who may have more.
+    pub(in crate::data) fn has_all_there_is(&self, now: Instant, table: &Table) -> bool {
+        self.is_declaring() && self.keepers.are_heard(now) && self.mode.undeclared(table).is_empty()
+    }
+
+    pub(in crate::data) fn is_declaring(&self) -> bool {
+        matches!(self.mode, Mode::Declaring { .. })
+    }
+
+    pub(in crate::data) fn is_following(&self) -> bool {
+        matches!(self.mode, Mode::Following { .. })
+    }
+
+    /// Keeps what a session says until the owner is complete. Beyond the bound it is dropped: the session says it again.
+    pub(in crate::data) fn hold(&mut self, session: Member, said: Said) {
+        if self.held.len() < limits::HELD_PER_SLOT_MAX {
+            self.held.push_back((session, said));
+        }
+    }
+
+    /// A session shows these lists.
+    pub(in crate::data) fn compare(&mut self, shown: Vec<Shown>) {
+        for list in shown {
+            let newest = self.shown.get(&list.data_info_id).map(|it| it.version);
+            if newest < Some(list.version) {
+                // Bounded by the services that are watched.
+                self.shown.insert(list.data_info_id.clone(), list);
+            }
+        }
+    }
+
+    /// The newest list of each service that any session shows, with the version that this node had of it.
+    pub(in crate::data) fn take_shown(&mut self) -> Vec<(Shown, DatumVersion)> {
+        let inherited = std::mem::take(&mut self.inherited);
+        let shown = std::mem::take(&mut self.shown).into_values();
+        let had = |id: &DataInfoId| inherited.get(id).copied();
+        shown
+            .map(|it| {
+                let had = had(&it.data_info_id).unwrap_or(DatumVersion::NOTHING_KNOWN);
+                (it, had)
+            })
+            .collect()
+    }
+
+    /// The owner has everything: gives what was held.
+    pub(in crate::data) fn complete(&mut self) -> VecDeque<(Member, Said)> {
+        self.mode = Mode::Complete;
+        self.take_held()
+    }
+
+    /// What was held, to be looked at again.
+    pub(in crate::data) fn take_held(&mut self) -> VecDeque<(Member, Said)> {
+        std::mem::take(&mut self.held)
+    }
+
+    /// The last step that was taken.
+    pub(in crate::data) fn position(&self) -> Position {
+        self.position
+    }
+
+    /// Takes the step to what is different: from where, and what it is.
+    pub(in crate::data) fn step(
+        &mut self,
+    ) -> (Position, BTreeSet<(DataInfoId, Option<RegisterId>)>) {
+        let after = self.position;
+        self.position = after.next();
+        (after, std::mem::take(&mut self.dirty))
+    }
+
+    /// Gives back what may be said at once; what a replica must have first waits.
+    pub(in crate::data) fn say(&mut self, to: Member, message: ToSession) -> Option<ToSession> {
+        let position = match self.dirty.is_empty() {
+            true => self.position,
+            false => self.position.next(),
+        };
+        if self.waiting.is_empty() && self.streams.all_have(position) {
+            return Some(message);
+        }
+        self.notices_waiting += usize::from(message.is_notice());
+        // Bounded by what sessions may have unanswered, and by a notice for each datum and session.
+        self.waiting.push_back((position, to, message));
+        None
+    }
+
+    /// Whether a notice waits for a replica.
+    pub(in crate::data) fn has_notice_waiting(&self) -> bool {
+        self.notices_waiting > 0
+    }
+
+    /// The next of what may be said.
+    pub(in crate::data) fn pop_said(&mut self) -> Option<(Member, ToSession)> {
+        let &(position, ..) = self.waiting.front()?;
+        if position > self.position || !self.streams.all_have(position) {
+            return None;
+        }
+        let (_, to, message) = self.waiting.pop_front()?;
+        self.notices_waiting -= usize::from(message.is_notice());
+        Some((to, message))
+    }
+
+    /// The learner, if it has everything from here on and was not waited for before.
+    pub(in crate::data) fn find_level(&mut self, slot: Slot) -> Option<Level> {
+        let (node, since) = self.streams.learner?;
+        let stream = *self.streams.find(node)?;
+        let is_level =
+            self.is_complete() && self.dirty.is_empty() && stream.has == Some(self.position);
+        (is_level && !std::mem::replace(&mut self.streams.waits_for_both, true)).then_some(Level {
+            slot,
+            counter: self.counter,
+            learner: node,
+            incarnation: stream.incarnation,
+            since,
+        })
+    }
+}
+
+impl Mode {
+    pub(in crate::data) fn declaring(now: Instant) -> Self {
+        Self::Declaring {
+            declared: BTreeMap::new(),
+            ask_at: now + limits::DECLARE_ASKED_EVERY,
+            until: now + limits::DECLARE_TIMEOUT,
+        }
+    }
+
+    /// Who has not given its word yet.
+    pub(in crate::data) fn undeclared(&self, table: &Table) -> Vec<NodeId> {
+        let Self::Declaring { declared, .. } = self else {
+            return Vec::new();
+        };
+        let sessions = table.sessions().iter();
+        sessions
+            .filter(|session| declared.get(&session.node) != Some(&session.incarnation))
+            .map(|session| session.node)
+            .collect()
+    }
+}
+
+impl Stream {
+    fn begin(&mut self, attempt: u64) {
+        self.attempt = attempt;
+        self.is_sent = false;
+        self.has = None;
+    }
+}
+
+impl Streams {
+    /// Follows the table: gives those who are to get a copy. `seen` is the table that was followed before: whoever has followed only since a later
+    /// one may have had no place in a table between the two, and then dropped what it had.
+    pub(in crate::data) fn follow(&mut self, row: &Row, table: &Table, seen: Epoch) -> Vec<NodeId> {
+        let has_seen_all = table.epoch() <= seen.next();
+        let may_have_dropped = |node| {
+            let mut followers = row.followers.iter();
+            !has_seen_all && followers.any(|it| it.node == node && it.since > seen)
+        };
+        let former = std::mem::take(&mut self.all);
+        let mut begun = Vec::new();
+        for node in row.holders().skip(1) {
+            let Some(incarnation) = table.node(node).map(|node| node.incarnation) else {
+                continue;
+            };
+            let kept = former
+                .iter()
+                .find(|stream| (stream.node, stream.incarnation) == (node, incarnation))
+                .filter(|_| !may_have_dropped(node));
+            self.all.push(kept.copied().unwrap_or_else(|| {
+                self.attempts += 1;
+                let stream = Stream {
+                    node,
+                    incarnation,
+                    attempt: self.attempts,
+                    is_sent: false,
+                    has: None,
+                };
+                begun.push(node);
+                stream
+            }));
+        }
+        let learner = row.learner().map(|learner| (learner.node, learner.since));
+        self.first = row.first_replica;
+        if self.learner != learner {
+            self.learner = learner;
+            self.waits_for_both = false;
+        }
+        begun
+    }
+
+    /// All copies begin anew: gives those who are to get one.
+    pub(in crate::data) fn begin_all(&mut self) -> Vec<NodeId> {
+        for stream in &mut self.all {
+            self.attempts += 1;
+            stream.begin(self.attempts);
+        }
+        self.all.iter().map(|stream| stream.node).collect()
+    }
+
+    /// The copy of this node begins anew, if it gets one.
+    pub(in crate::data) fn begin(&mut self, node: NodeId) -> Option<NodeId> {
+        self.attempts += 1;
+        let stream = self.all.iter_mut().find(|stream| stream.node == node)?;
+        stream.begin(self.attempts);
+        Some(node)
+    }
+
+    /// The copy of this node has its turn, if it waits for it.
+    pub(in crate::data) fn send(&mut self, node: NodeId) -> Option<Stream> {
+        let mut streams = self.all.iter_mut();
+        let stream = streams.find(|stream| stream.node == node && !stream.is_sent)?;
+        stream.is_sent = true;
+        Some(*stream)
+    }
+
+    /// Those who get each step.
+    pub(in crate::data) fn sent(&self) -> impl Iterator<Item = &Stream> {
+        self.all.iter().filter(|stream| stream.is_sent)
+    }
+
+    pub(in crate::data) fn find(&self, node: NodeId) -> Option<&Stream> {
+        self.all.iter().find(|stream| stream.node == node)
+    }
+
+    /// A node says how far its copy is.
+    pub(in crate::data) fn on_has(&mut self, node: NodeId, attempt: u64, position: Position) {
+        let mut streams = self.all.iter_mut();
+        if let Some(stream) = streams.find(|it| (it.node, it.attempt) == (node, attempt)) {
+            stream.has = stream.has.max(Some(position));
+        }
+    }
+
+    /// Whether everybody who is waited for has this position.
+    fn all_have(&self, position: Position) -> bool {
+        let has = |node| self.find(node).is_some_and(|it| it.has >= Some(position));
+        let learner = self.learner.filter(|_| self.waits_for_both);
+        self.first.is_none_or(has) && learner.is_none_or(|(node, _)| has(node))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::exchange::Token;
+    use crate::cluster::link::Roles;
+    use crate::cluster::slots::{Follower, Node, NodeState};
+    use crate::model::names::CoreId;
+
+    const FIRST: NodeId = NodeId(2);
+    const LEARNER: NodeId = NodeId(3);
+    const SLOT: Slot = Slot(0);
+    const SESSION: Member = Member {
+        node: NodeId(1),
+        core: CoreId(0),
+    };
+
+    fn epoch(number: u64) -> Epoch {
+        Epoch {
+            generation: 0,
+            number,
+        }
+    }
+
+    fn table(row: &Row, number: u64) -> Table {
+        let nodes = [1, 2, 3].map(|id| Node {
+            id: NodeId(id),
+            incarnation: Incarnation(id),
+            roles: Roles::ALL,
+            weight: 1,
+            state: NodeState::Working,
+            remembers: true,
+        });
+        let rows = vec![row.clone(); 2];
+        Table::new(epoch(number), nodes.into(), Vec::new(), rows)
+    }
+
+    fn row() -> Row {
+        Row {
+            first_replica: Some(FIRST),
+            ..Row::of(NodeId(1))
+        }
+    }
+
+    fn learning(since: u64) -> Row {
+        let mut row = row();
+        row.followers.push(Follower {
+            node: LEARNER,
+            since: epoch(since),
+            is_learner: true,
+        });
+        row
+    }
+
+    fn complete(row: &Row) -> Ownership {
+        let mut owned = Ownership::new(Instant::default(), row, false);
+        owned.streams.follow(row, &table(row, 0), epoch(0));
+        owned.complete();
+        owned
+    }
+
+    fn done() -> ToSession {
+        ToSession::Done {
+            token: Token(1),
+            refused: None,
+        }
+    }
+
+    fn change(owned: &mut Ownership) {
+        owned.dirty.insert((DataInfoId::new("s", "", ""), None));
+    }
+
+    fn has(owned: &mut Ownership, node: NodeId) {
+        let attempt = owned.streams.find(node).expect("it follows").attempt;
+        let position = owned.position();
+        owned.streams.on_has(node, attempt, position);
+    }
+
+    #[test]
+    fn without_a_replica_nothing_waits() {
+        let mut owned = complete(&Row::of(NodeId(1)));
+        change(&mut owned);
+
+        assert_eq!(owned.say(SESSION, done()), Some(done()));
+    }
+
+    #[test]
+    fn what_is_said_waits_until_the_first_replica_has_the_change() {
+        let mut owned = complete(&row());
+        has(&mut owned, FIRST);
+        change(&mut owned);
+        assert_eq!(owned.say(SESSION, done()), None);
+        owned.step();
+        assert_eq!(owned.pop_said(), None);
+
+        has(&mut owned, FIRST);
+
+        assert_eq!(owned.pop_said(), Some((SESSION, done())));
+        assert_eq!(owned.say(SESSION, done()), Some(done()));
+    }
+
+    #[test]
+    fn what_an_earlier_copy_had_counts_for_nothing() {
+        let mut owned = complete(&row());
+        let earlier = owned.streams.find(FIRST).expect("it follows").attempt;
+        owned.streams.begin(FIRST);
+
+        owned.streams.on_has(FIRST, earlier, Position(9));
+
+        assert_eq!(owned.say(SESSION, done()), None);
+    }
+
+    #[test]
+    fn a_learner_that_is_level_is_waited_for_from_then_on() {
+        let mut owned = complete(&learning(1));
+        has(&mut owned, FIRST);
+        assert_eq!(owned.find_level(SLOT), None);
+        has(&mut owned, LEARNER);
+        let level = owned.find_level(SLOT).expect("it is level");
+        assert_eq!(
+            (level.learner, level.incarnation),
+            (LEARNER, Incarnation(3))
+        );
+        assert_eq!(owned.find_level(SLOT), None, "it is reported once");
+
+        change(&mut owned);
+        owned.step();
+        assert_eq!(owned.say(SESSION, done()), None);
+        has(&mut owned, FIRST);
+        assert_eq!(owned.pop_said(), None);
+        has(&mut owned, LEARNER);
+        assert_eq!(owned.pop_said(), Some((SESSION, done())));
+    }
+
+    #[test]
+    fn a_learner_that_becomes_the_first_replica_keeps_its_copy() {
+        let mut owned = complete(&learning(1));
+        has(&mut owned, LEARNER);
+        let promoted = Row {
+            first_replica: Some(LEARNER),
+            ..Row::of(NodeId(1))
+        };
+
+        let begun = owned
+            .streams
+            .follow(&promoted, &table(&promoted, 1), epoch(0));
+
+        assert!(begun.is_empty());
+        assert_eq!(owned.say(SESSION, done()), Some(done()));
+    }
+
+    #[test]
+    fn a_learner_that_is_one_again_is_level_anew() {
+        let mut owned = complete(&learning(1));
+        has(&mut owned, LEARNER);
+        owned.find_level(SLOT).expect("it is level");
+
+        let again = learning(2);
+        owned.streams.follow(&again, &table(&again, 2), epoch(1));
+
+        let level = owned.find_level(SLOT).expect("it is level again");
+        assert_eq!(level.since.number, 2);
+    }
+
+    #[test]
+    fn whoever_may_have_dropped_its_copy_between_two_tables_gets_another() {
+        let mut owned = complete(&learning(1));
+        has(&mut owned, LEARNER);
+        let again = learning(3);
+
+        let begun = owned.streams.follow(&again, &table(&again, 3), epoch(1));
+
+        assert_eq!(begun, [LEARNER]);
+        assert_eq!(owned.find_level(SLOT), None);
+    }
+
+    #[test]
+    fn what_is_held_is_bounded() {
+        let mut owned = Ownership::new(Instant::default(), &row(), false);
+        for _ in 0..limits::HELD_PER_SLOT_MAX + 1 {
+            owned.hold(SESSION, Said::Declared(Declare::default()));
+        }
+
+        assert_eq!(owned.complete().len(), limits::HELD_PER_SLOT_MAX);
+    }
+}

@@ -1,0 +1,53 @@
+//! Awaited publishers by what they publish and from where: a process that was started anew has another registration id and the same strings.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use crate::model::names::{Name, RegisterId};
+use crate::model::publisher::Publisher;
+
+/// The client's address and zone, and a fingerprint of the strings: where all agree the strings are compared.
+type Key = (IpAddr, Name, u32);
+
+/// The awaited publishers of one datum.
+#[derive(Debug)]
+pub(in crate::data) struct FormerLives(BTreeMap<Key, Vec<RegisterId>>);
+
+impl FormerLives {
+    pub(in crate::data) fn of<'a>(awaited: impl Iterator<Item = &'a Arc<Publisher>>) -> Self {
+        let mut lives = BTreeMap::<_, Vec<_>>::new();
+        for publisher in awaited {
+            let ids = lives.entry(key(publisher)).or_default();
+            ids.push(publisher.register_id.clone());
+        }
+        Self(lives)
+    }
+
+    /// One that publishes the same from the same address and is still awaited.
+    pub(in crate::data) fn find<'a>(
+        &mut self,
+        publisher: &Publisher,
+        find: impl Fn(&RegisterId) -> Option<&'a Arc<Publisher>>,
+    ) -> Option<RegisterId> {
+        let ids = self.0.get_mut(&key(publisher))?;
+        while let Some(id) = ids.last() {
+            let is_it =
+                |held: &Arc<Publisher>| held.awaits_client() && held.shows_the_same_as(publisher);
+            if find(id).is_some_and(is_it) {
+                return Some(id.clone());
+            }
+            ids.pop();
+        }
+        None
+    }
+}
+
+fn key(publisher: &Publisher) -> Key {
+    let ip = publisher.address.ip().to_canonical();
+    (
+        ip,
+        Name::clone(&publisher.zone),
+        publisher.boxes.fingerprint(),
+    )
+}

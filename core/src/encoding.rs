@@ -1,0 +1,4 @@
+//! Byte-level encodings that know nothing of the registry.
+
+pub(crate) mod delta;
+pub mod hessian;

@@ -1,0 +1,8 @@
+//! The domain types: names, versions, publishers and tombstones.
+
+pub mod clients;
+pub(crate) mod memory;
+pub mod names;
+pub mod publisher;
+pub(crate) mod tombstones;
+pub mod version;

@@ -1,0 +1,152 @@
+//! Which clients an operator means.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+
+use serde::{Deserialize, Serialize};
+
+use crate::model::names::Name;
+
+/// Clients, by what an operator knows of them: whoever fits any of it is meant.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Clients {
+    /// All at these addresses.
+    ips: BTreeSet<IpAddr>,
+    /// At each of these addresses, those of these applications.
+    apps: BTreeMap<IpAddr, BTreeSet<Name>>,
+    /// Those with these connections.
+    peers: BTreeSet<SocketAddr>,
+}
+
+impl Clients {
+    /// All at these addresses, whichever way they are written.
+    pub fn at(ips: impl IntoIterator<Item = IpAddr>) -> Self {
+        ips.into_iter().map(|ip| (ip, None)).collect()
+    }
+
+    /// Those of these applications, each at its address: one address may be that of many.
+    pub fn of_apps(apps: impl IntoIterator<Item = (IpAddr, Name)>) -> Self {
+        let apps = apps.into_iter();
+        apps.map(|(ip, app)| (ip, Some(app))).collect()
+    }
+
+    /// Those with these connections, whichever way these are written.
+    pub fn with(peers: impl IntoIterator<Item = SocketAddr>) -> Self {
+        Self {
+            peers: peers.into_iter().map(canonical).collect(),
+            ..Self::default()
+        }
+    }
+
+    /// These as well.
+    pub fn add(&mut self, mut others: Self) {
+        self.ips.append(&mut others.ips);
+        self.peers.append(&mut others.peers);
+        for (ip, mut apps) in others.apps {
+            self.apps.entry(ip).or_default().append(&mut apps);
+        }
+    }
+
+    /// Whether one with this connection, of this application, is among them.
+    pub fn have(&self, peer: SocketAddr, app: &str) -> bool {
+        let peer = canonical(peer);
+        let of_app = || {
+            let apps = self.apps.get(&peer.ip());
+            apps.is_some_and(|apps| apps.contains(app))
+        };
+        self.ips.contains(&peer.ip()) || of_app() || self.peers.contains(&peer)
+    }
+
+    /// Whether one with this connection may be among them, of whichever application.
+    pub fn have_some_of(&self, peer: SocketAddr) -> bool {
+        let peer = canonical(peer);
+        let ip = peer.ip();
+        self.ips.contains(&ip) || self.apps.contains_key(&ip) || self.peers.contains(&peer)
+    }
+
+    /// Whether nobody is meant.
+    pub fn are_none(&self) -> bool {
+        self.ips.is_empty() && self.apps.is_empty() && self.peers.is_empty()
+    }
+
+    /// How many are named.
+    pub fn count(&self) -> usize {
+        let apps: usize = self.apps.values().map(BTreeSet::len).sum();
+        self.ips.len() + apps + self.peers.len()
+    }
+}
+
+/// Of each address all clients, or those of one application.
+impl FromIterator<(IpAddr, Option<Name>)> for Clients {
+    fn from_iter<I: IntoIterator<Item = (IpAddr, Option<Name>)>>(named: I) -> Self {
+        let mut clients = Self::default();
+        for (ip, app) in named {
+            let ip = ip.to_canonical();
+            match app {
+                None => clients.ips.insert(ip),
+                Some(app) => clients.apps.entry(ip).or_default().insert(app),
+            };
+        }
+        clients
+    }
+}
+
+/// An IPv4 client of an IPv6 socket is named by its IPv4 address.
+fn canonical(peer: SocketAddr) -> SocketAddr {
+    SocketAddr::new(peer.ip().to_canonical(), peer.port())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ip(text: &str) -> IpAddr {
+        text.parse().expect("an address")
+    }
+
+    fn peer(text: &str) -> SocketAddr {
+        text.parse().expect("an address")
+    }
+
+    #[test]
+    fn an_address_is_the_same_however_it_is_written() {
+        let at = Clients::at([ip("::ffff:10.0.0.1")]);
+        let with = Clients::with([peer("10.0.0.1:7")]);
+        let of_app = Clients::of_apps([(ip("::ffff:10.0.0.1"), "pay".into())]);
+
+        assert!(at.have(peer("10.0.0.1:1"), "") && !at.have(peer("10.0.0.2:1"), ""));
+        assert!(with.have(peer("[::ffff:10.0.0.1]:7"), "") && !with.have(peer("10.0.0.1:8"), ""));
+        assert!(of_app.have(peer("10.0.0.1:1"), "pay"));
+    }
+
+    #[test]
+    fn an_application_is_meant_at_its_address_only() {
+        let pay = Clients::of_apps([(ip("10.0.0.1"), "pay".into())]);
+
+        assert!(!pay.are_none());
+        assert!(pay.have(peer("10.0.0.1:1"), "pay"));
+        assert!(!pay.have(peer("10.0.0.1:1"), "shop") && !pay.have(peer("10.0.0.1:1"), ""));
+        assert!(!pay.have(peer("10.0.0.2:1"), "pay"));
+    }
+
+    #[test]
+    fn whoever_fits_any_of_it_is_meant() {
+        let mut clients = Clients::at([ip("10.0.0.1")]);
+        clients.add(Clients::of_apps([(ip("10.0.0.2"), "pay".into())]));
+        clients.add(Clients::of_apps([(ip("10.0.0.2"), "shop".into())]));
+        clients.add(Clients::with([peer("10.0.0.3:7")]));
+
+        let fits = [
+            ("10.0.0.1:1", ""),
+            ("10.0.0.2:1", "pay"),
+            ("10.0.0.2:1", "shop"),
+            ("10.0.0.3:7", ""),
+        ];
+        assert!(
+            fits.iter()
+                .all(|(address, app)| clients.have(peer(address), app))
+        );
+        assert!(!clients.have(peer("10.0.0.2:1"), "") && !clients.have(peer("10.0.0.3:8"), ""));
+        assert_eq!(clients.count(), 4);
+    }
+}

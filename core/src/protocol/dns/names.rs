@@ -1,0 +1,315 @@
+//! What services are called in DNS, to and fro.
+//!
+//! A label has letters, digits, `-` and `_` as they are; any other byte is `--` and two hexadecimal digits, and so are a hyphen before another one and
+//! an underscore that begins a label of a service. The dots of a service part its labels. Behind them its group and its instance id are a label each,
+//! which an underscore begins.
+
+use std::fmt::Write;
+use std::net::{IpAddr, Ipv6Addr};
+
+use hickory_proto::rr::Name;
+use sha2::{Digest, Sha256};
+
+use crate::model::names::{DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId};
+
+/// Longest label, and longest name, in bytes.
+const LABEL_BYTES_MAX: usize = 63;
+/// What begins the labels of a group and of an instance id.
+const MARK: u8 = b'_';
+/// What ends the label of an address. No text is written so.
+const OF_ADDRESS: &[u8] = b"--ip";
+/// The same for what stands for a service that has no name of its own.
+pub(super) const OF_HASH: &str = "--hash";
+
+/// What a name stands for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Meaning {
+    /// All names here.
+    Domain,
+    /// The service that is called so, be it there or not. One that is not there may be [another](super::Sought).
+    Service(DataInfoId),
+    /// A host, by its address.
+    Address(IpAddr),
+    /// All services of a group, which are told one by one.
+    Group,
+    /// Nothing that there could be.
+    Nothing,
+}
+
+impl Meaning {
+    /// What this name means within the domain. None for names of others.
+    pub fn of(name: &Name, domain: &Name) -> Option<Self> {
+        if !domain.zone_of(name) {
+            return None;
+        }
+        let own = name.iter().len() - domain.iter().len();
+        let labels: Vec<_> = name.iter().take(own).collect();
+        Some(match labels.as_slice() {
+            [] => Self::Domain,
+            [label] if label.ends_with(OF_ADDRESS) => {
+                let address = address_of(&label[..label.len() - OF_ADDRESS.len()]);
+                address.map_or(Self::Nothing, Self::Address)
+            }
+            labels if labels.iter().all(|label| label[0] == MARK) => Self::Group,
+            labels => service_of(labels).map_or(Self::Nothing, Self::Service),
+        })
+    }
+}
+
+fn service_of(mut labels: &[&[u8]]) -> Option<DataInfoId> {
+    let mut marked = Vec::with_capacity(2);
+    while let [rest @ .., last] = labels
+        && let Some(text) = last.strip_prefix(&[MARK])
+        && marked.len() < 2
+    {
+        marked.push(read(text)?);
+        labels = rest;
+    }
+    let service: Option<Vec<_>> = labels.iter().map(|label| read(label)).collect();
+    let group = marked.pop().unwrap_or_default();
+    let instance_id = marked.pop().unwrap_or_default();
+    Some(DataInfoId::new(&service?.join("."), &instance_id, &group))
+}
+
+/// The text that a label is written for.
+fn read(label: &[u8]) -> Option<String> {
+    let mut text = Vec::with_capacity(label.len());
+    let mut rest = label;
+    while let [first, behind @ ..] = rest {
+        let byte = match rest {
+            [b'-', b'-', high, low, ..] => digit(*high).zip(digit(*low)),
+            _ => None,
+        };
+        let (byte, behind) = match byte {
+            Some((high, low)) => (high << 4 | low, &rest[4..]),
+            None => (*first, behind),
+        };
+        text.push(byte);
+        rest = behind;
+    }
+    String::from_utf8(text).ok()
+}
+
+fn digit(byte: u8) -> Option<u8> {
+    let digit = char::from(byte).to_digit(16)?;
+    u8::try_from(digit).ok()
+}
+
+/// The name of a service. Whoever asks for it finds this service and no other.
+pub fn spell(service: &DataInfoId, domain: &Name) -> Name {
+    let mut labels = labels_of(service.data_id());
+    let (instance_id, group) = (service.instance_id(), service.group());
+    let is_apart = instance_id != DEFAULT_INSTANCE_ID;
+    if is_apart || group != DEFAULT_GROUP {
+        labels.push(format!("_{}", write(group)));
+    }
+    if is_apart {
+        labels.push(format!("_{}", write(instance_id)));
+    }
+    let fits = labels.iter().all(|label| label.len() <= LABEL_BYTES_MAX);
+    let own = fits.then(|| within(&labels, domain)).flatten();
+    own.unwrap_or_else(|| {
+        let label = hash(service) + OF_HASH;
+        within(&[label], domain).expect("a domain has room for one label")
+    })
+}
+
+/// The name of a host at this address.
+pub fn spell_address(address: IpAddr, domain: &Name) -> Name {
+    let text = match address {
+        IpAddr::V4(address) => address.to_string().replace('.', "-"),
+        // No host is called by a name that a hyphen begins.
+        IpAddr::V6(address) => {
+            let text = address.to_string().replace(':', "-");
+            let before = if text.starts_with('-') { "0" } else { "" };
+            format!("{before}{text}")
+        }
+    };
+    within(&[text + "--ip"], domain).expect("a domain has room for one label")
+}
+
+/// By what a service is found that no name has room for.
+pub fn hash(service: &DataInfoId) -> String {
+    let digest = Sha256::digest(service.to_string());
+    digest[..16].iter().fold(String::new(), |mut text, byte| {
+        let _ = write!(text, "{byte:02x}");
+        text
+    })
+}
+
+/// Whether there is room for all labels of a service before this domain.
+pub fn is_domain(domain: &Name) -> bool {
+    !domain.is_root() && domain.len() + LABEL_BYTES_MAX < 255
+}
+
+fn within(labels: &[String], domain: &Name) -> Option<Name> {
+    let labels = labels.iter().map(|label| label.as_bytes());
+    let name = Name::from_labels(labels).ok()?;
+    name.append_domain(domain).ok()
+}
+
+/// A dot with a text on both sides parts two labels.
+fn labels_of(data_id: &str) -> Vec<String> {
+    let mut labels: Vec<String> = Vec::new();
+    let mut begun = 0;
+    let bytes = data_id.as_bytes();
+    for (at, _) in data_id.match_indices('.') {
+        let is_text = |byte: Option<&u8>| byte.is_some_and(|byte| *byte != b'.');
+        let is_between = at > begun && is_text(bytes.get(at - 1)) && is_text(bytes.get(at + 1));
+        if is_between {
+            labels.push(write(&data_id[begun..at]));
+            begun = at + 1;
+        }
+    }
+    labels.push(write(&data_id[begun..]));
+    for label in &mut labels {
+        if label.starts_with(char::from(MARK)) {
+            label.replace_range(..1, "--5f");
+        }
+    }
+    labels
+}
+
+fn write(text: &str) -> String {
+    let mut label = String::with_capacity(text.len());
+    let mut bytes = text.bytes().peekable();
+    while let Some(byte) = bytes.next() {
+        let is_plain = match byte {
+            b'-' => bytes.peek() != Some(&b'-'),
+            byte => byte.is_ascii_alphanumeric() || byte == b'_',
+        };
+        match is_plain {
+            true => label.push(char::from(byte)),
+            false => drop(write!(label, "--{byte:02x}")),
+        }
+    }
+    label
+}
+
+fn address_of(label: &[u8]) -> Option<IpAddr> {
+    let text = std::str::from_utf8(label).ok()?;
+    let four = text.replace('-', ".").parse().map(IpAddr::V4);
+    let six = || text.replace('-', ":").parse::<Ipv6Addr>().map(IpAddr::V6);
+    four.or_else(|_| six()).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::sought::{Found, Sought, look};
+    use super::*;
+
+    fn domain() -> Name {
+        Name::from_ascii("rollcall.").expect("a name")
+    }
+
+    fn asked(name: &str) -> Option<Meaning> {
+        Meaning::of(&Name::from_ascii(name).expect("a name"), &domain())
+    }
+
+    fn service(data_id: &str, instance_id: &str, group: &str) -> Option<Meaning> {
+        let service = DataInfoId::new(data_id, instance_id, group);
+        Some(Meaning::Service(service))
+    }
+
+    #[test]
+    fn what_is_called_simply_is_asked_for_simply() {
+        assert_eq!(
+            asked("com.example.Echo.rollcall."),
+            service("com.example.Echo", "", "")
+        );
+        assert_eq!(
+            asked("order-service.ROLLCALL."),
+            service("order-service", "", "")
+        );
+        assert_eq!(asked("shop._blue.rollcall."), service("shop", "", "blue"));
+        assert_eq!(
+            asked("shop._DEFAULT_GROUP._staging.rollcall."),
+            service("shop", "staging", "")
+        );
+        assert_eq!(asked("rollcall."), Some(Meaning::Domain));
+        assert_eq!(asked("shop.example."), None);
+        assert_eq!(asked("."), None);
+        assert_eq!(asked("_a._b.rollcall."), Some(Meaning::Group));
+    }
+
+    #[test]
+    fn every_service_has_a_name_by_which_it_is_found() {
+        let texts = [
+            "com.example.Echo",
+            "com.example.Echo:1.0@DEFAULT",
+            "order-service",
+            "a--b",
+            "a--2db",
+            "a--",
+            "--",
+            "-:",
+            "--3a",
+            ".",
+            "..a..b.",
+            "_a._b",
+            "a._b._c",
+            "a/b c",
+            "Größe",
+            "a--ip",
+            "a--hash",
+        ];
+        for text in texts {
+            for (instance_id, group) in [("", ""), ("", text), (text, ""), (text, text)] {
+                let service = DataInfoId::new(text, instance_id, group);
+
+                let name = spell(&service, &domain());
+
+                let found = Meaning::of(&name, &domain());
+                assert_eq!(found, Some(Meaning::Service(service)), "{name}");
+            }
+        }
+    }
+
+    #[test]
+    fn what_no_name_has_room_for_is_found_by_its_hash() {
+        for long in ["x".repeat(64), "long.".repeat(100) + "x", "ü".repeat(500)] {
+            let service = DataInfoId::new(&long, "", "");
+
+            let name = spell(&service, &domain());
+
+            let Some(Meaning::Service(asked)) = Meaning::of(&name, &domain()) else {
+                panic!("{name} means no service");
+            };
+            let mut found = [Found::default()];
+            look(&mut found, &[Sought::of(&asked)], &service);
+            assert_eq!(found[0].service, Some(service));
+        }
+    }
+
+    #[test]
+    fn an_address_is_a_host() {
+        for address in [
+            "10.0.0.7",
+            "fe80::1",
+            "::1",
+            "::",
+            "2001:db8::",
+            "1:2:3:4:5:6:7:8",
+        ] {
+            let address: IpAddr = address.parse().expect("an address");
+
+            let name = spell_address(address, &domain());
+
+            assert_eq!(
+                Meaning::of(&name, &domain()),
+                Some(Meaning::Address(address))
+            );
+            assert!(!name.to_ascii().starts_with('-'), "{name}");
+        }
+        assert_eq!(asked("10-0-0--ip.rollcall."), Some(Meaning::Nothing));
+    }
+
+    #[test]
+    fn a_service_with_an_empty_data_id_is_named_by_its_hash() {
+        let service = DataInfoId::new("", "", "");
+
+        let name = spell(&service, &domain());
+
+        assert_eq!(name.to_ascii(), hash(&service) + "--hash.rollcall.");
+    }
+}

@@ -1,0 +1,98 @@
+//! Who provides a service, as DNS can tell it: read from the JSON that is made once for all who are no client of a registry.
+
+use std::net::IpAddr;
+
+use hickory_proto::rr::Name;
+
+use crate::protocol::json;
+use crate::protocol::nacos::Instance;
+
+/// So much of a provider's weight is 1 to whoever reads SRV.
+const WEIGHTS_EACH: f64 = 10.0;
+
+/// All of a service.
+#[derive(Debug, Default)]
+pub struct Providers(Vec<Provider>);
+
+/// One of them.
+#[derive(Debug)]
+pub struct Provider {
+    /// Where it is. None if its text names no host and port.
+    pub(super) host: Option<Host>,
+    pub(super) port: u16,
+    pub(super) weight: u16,
+    zone: Box<str>,
+    /// What its consumers are told.
+    pub(super) text: Box<str>,
+}
+
+#[derive(Debug)]
+pub(super) enum Host {
+    At(IpAddr),
+    /// A name of somebody else's.
+    Called(Name),
+}
+
+impl Providers {
+    /// The providers in a push body ([`crate::protocol::json`]) that accept calls. `None` if the body is not a list.
+    pub fn read(json: &[u8]) -> Option<Self> {
+        let list = json::List::decode(json)?;
+        Some(Self(
+            list.providers.iter().filter_map(Provider::of).collect(),
+        ))
+    }
+
+    /// Those of this zone, and the others.
+    pub fn by_distance(&self, zone: Option<&str>) -> [Vec<&Provider>; 2] {
+        let Some(zone) = zone else {
+            return [self.0.iter().collect(), Vec::new()];
+        };
+        let (near, far) = self.0.iter().partition(|provider| &*provider.zone == zone);
+        [near, far]
+    }
+}
+
+impl Provider {
+    /// Nothing of whoever takes no calls at the time.
+    fn of(told: &json::Provider<'_>) -> Option<Self> {
+        let text = &*told.value;
+        let instance = Instance::parse(text);
+        let takes_calls = |it: &Instance| it.healthy && it.enabled && it.weight > 0.0;
+        if !instance.as_ref().is_none_or(takes_calls) {
+            return None;
+        }
+        let (port, weight) = instance
+            .as_ref()
+            .map_or((0, 1.0), |it| (it.port, it.weight));
+        Some(Self {
+            host: instance.and_then(|instance| Host::of(&instance.ip)),
+            port,
+            weight: (weight * WEIGHTS_EACH).clamp(1.0, f64::from(u16::MAX)) as u16,
+            zone: (*told.zone).into(),
+            text: text.into(),
+        })
+    }
+
+    /// Somebody of whom nothing is known but that.
+    pub(super) fn at(address: IpAddr) -> Self {
+        Self {
+            host: Some(Host::At(address)),
+            port: 0,
+            weight: 0,
+            zone: "".into(),
+            text: "".into(),
+        }
+    }
+}
+
+impl Host {
+    fn of(text: &str) -> Option<Self> {
+        let address = text.parse().map(|address: IpAddr| address.to_canonical());
+        let called = || {
+            let mut name = Name::from_ascii(text).ok()?;
+            name.set_fqdn(true);
+            Some(Self::Called(name))
+        };
+        address.map(Self::At).ok().or_else(called)
+    }
+}

@@ -1,0 +1,87 @@
+//! How often an address is answered in full. What is sent to an address that somebody else has written on a question is no longer than the question.
+
+use std::net::IpAddr;
+
+use ahash::RandomState;
+
+use crate::limits;
+use crate::machine::Instant;
+use crate::support::tables::Seed;
+
+/// The answers of this second, by address.
+#[derive(Debug)]
+pub struct Rates {
+    per_second: u32,
+    hasher: RandomState,
+    /// Addresses that fall together share what one may have; nobody can choose with whom.
+    counted: Box<[Counted]>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Counted {
+    second: u32,
+    answers: u32,
+}
+
+impl Rates {
+    /// So many answers for each address; 0 is no limit.
+    pub fn new(seed: Seed, per_second: u32) -> Self {
+        Self {
+            per_second,
+            hasher: seed.hasher(),
+            counted: vec![Counted::default(); limits::DNS_RATES].into(),
+        }
+    }
+
+    /// Counts one more for whoever asks from there; false if it had its share. An address of this host is nobody else's.
+    pub fn allow(&mut self, now: Instant, from: IpAddr) -> bool {
+        if self.per_second == 0 || from.is_loopback() {
+            return true;
+        }
+        // Whoever has an address of IPv6 has as many as there are in its network.
+        let network = match from {
+            IpAddr::V4(address) => u128::from(u32::from(address)),
+            IpAddr::V6(address) => u128::from(address) >> 64 | 1 << 127,
+        };
+        let place = self.hasher.hash_one(network) % self.counted.len() as u64;
+        let counted = &mut self.counted[place as usize];
+        let second = (now.since(Instant::default()).as_secs() + 1) as u32;
+        if counted.second != second {
+            *counted = Counted { second, answers: 0 };
+        }
+        counted.answers = counted.answers.saturating_add(1);
+        counted.answers <= self.per_second
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn an_address_has_its_share_of_each_second() {
+        let mut rates = Rates::new(Seed(1), 2);
+        let now = Instant::default() + Duration::from_secs(7);
+        let [one, other, here] =
+            ["10.0.0.1", "2001:db8::1", "127.0.0.1"].map(|ip| ip.parse().expect("an address"));
+
+        assert_eq!(
+            [one; 3].map(|one| rates.allow(now, one)),
+            [true, true, false]
+        );
+        assert!(rates.allow(now, other));
+        assert!([here; 9].iter().all(|here| rates.allow(now, *here)));
+        assert!(rates.allow(now + Duration::from_secs(1), one));
+    }
+
+    #[test]
+    fn a_network_of_ipv6_is_one_address() {
+        let mut rates = Rates::new(Seed(1), 1);
+        let [one, same] = ["2001:db8::1", "2001:db8::2"].map(|ip| ip.parse().expect("an address"));
+
+        assert!(rates.allow(Instant::default(), one));
+        assert!(!rates.allow(Instant::default(), same));
+    }
+}

@@ -1,0 +1,216 @@
+//! The frames of HTTP/2 (RFC 9113, section 4): what is behind nine bytes of head.
+//!
+//! ```text
+//! length (3) · kind (1) · flags (1) · number of the call, or 0 for the connection (4) · payload
+//! ```
+
+use std::fmt;
+
+use crate::protocol::bolt::Measured;
+
+use super::FRAME_BYTES_MAX;
+
+/// What a client says before all frames.
+const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+const HEAD_BYTES: usize = 9;
+
+/// Flags; what they mean depends on the kind.
+pub(super) const ACK: u8 = 1;
+pub(super) const END: u8 = 1;
+pub(super) const WHOLE_HEAD: u8 = 4;
+const PADDED: u8 = 8;
+const HAS_PRIORITY: u8 = 0x20;
+const PRIORITY_BYTES: usize = 5;
+
+/// Why a call ends early, by number.
+pub(super) const REFUSED: u32 = 7;
+pub(super) const CANCEL: u32 = 8;
+
+/// Why a connection is over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// It is no HTTP/2.
+    Other,
+    /// Something comes where it may not.
+    Protocol,
+    /// More was sent than was allowed, or allowed than there may be.
+    Window,
+    /// A frame has another length than it may have.
+    TooLong,
+    /// A head cannot be read.
+    Heads,
+    /// A client wants too much kept.
+    TooMuch,
+}
+
+impl Fault {
+    /// As the client is told (RFC 9113, section 7).
+    pub(super) fn number(self) -> u32 {
+        match self {
+            Self::Other | Self::Protocol => 1,
+            Self::Window => 3,
+            Self::TooLong => 6,
+            Self::Heads => 9,
+            Self::TooMuch => 11,
+        }
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Other => "invalid HTTP/2 connection preface",
+            Self::Protocol => "unexpected HTTP/2 frame",
+            Self::Window => "HTTP/2 flow control violation",
+            Self::TooLong => "invalid HTTP/2 frame size",
+            Self::Heads => "invalid HTTP/2 header block",
+            Self::TooMuch => "HTTP/2 header block too large",
+        })
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Data,
+    Headers,
+    Reset,
+    Settings,
+    Push,
+    Ping,
+    GoAway,
+    Window,
+    Continuation,
+    Other,
+}
+
+/// By their numbers. Priorities are of no interest.
+const KINDS: [Kind; 10] = [
+    Kind::Data,
+    Kind::Headers,
+    Kind::Other,
+    Kind::Reset,
+    Kind::Settings,
+    Kind::Push,
+    Kind::Ping,
+    Kind::GoAway,
+    Kind::Window,
+    Kind::Continuation,
+];
+
+impl Kind {
+    fn of(number: u8) -> Self {
+        let kind = KINDS.get(usize::from(number));
+        kind.copied().unwrap_or(Self::Other)
+    }
+
+    fn number(self) -> u8 {
+        let place = KINDS.iter().position(|&kind| kind == self);
+        place.unwrap_or(KINDS.len()) as u8
+    }
+}
+
+/// How long the frame at the head of some bytes is, or what a client says before all frames.
+pub fn measure(bytes: &[u8]) -> Result<Measured, Fault> {
+    if bytes.first() == PREFACE.first() {
+        let len = bytes.len().min(PREFACE.len());
+        return match bytes[..len] == PREFACE[..len] {
+            true => Ok(measured(PREFACE.len(), bytes)),
+            false => Err(Fault::Other),
+        };
+    }
+    let Some(&[l0, l1, l2]) = bytes.first_chunk() else {
+        return Ok(Measured::Incomplete { needed: HEAD_BYTES });
+    };
+    let payload = u32::from_be_bytes([0, l0, l1, l2]) as usize;
+    match payload <= FRAME_BYTES_MAX {
+        true => Ok(measured(HEAD_BYTES + payload, bytes)),
+        false => Err(Fault::TooLong),
+    }
+}
+
+fn measured(len: usize, bytes: &[u8]) -> Measured {
+    match len <= bytes.len() {
+        true => Measured::Whole { len },
+        false => Measured::Incomplete { needed: len },
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Frame<'a> {
+    pub(super) kind: Kind,
+    flags: u8,
+    pub(super) stream: u32,
+    pub(super) payload: &'a [u8],
+}
+
+impl<'a> Frame<'a> {
+    /// A whole one; nothing if that is what a client says before all frames.
+    pub(super) fn of(bytes: &'a [u8]) -> Option<Self> {
+        let (&[_, _, _, kind, flags, stream @ ..], payload) =
+            bytes.split_first_chunk::<HEAD_BYTES>()?;
+        if bytes.first() == PREFACE.first() {
+            return None;
+        }
+        Some(Self {
+            kind: Kind::of(kind),
+            flags,
+            stream: u32::from_be_bytes(stream) & 0x7fff_ffff,
+            payload,
+        })
+    }
+
+    pub(super) fn is_answer(&self) -> bool {
+        self.flags & ACK != 0
+    }
+
+    /// Whether the client says nothing more on this call.
+    pub(super) fn ends(&self) -> bool {
+        self.flags & END != 0
+    }
+
+    pub(super) fn is_whole_head(&self) -> bool {
+        self.flags & WHOLE_HEAD != 0
+    }
+
+    /// Its payload without what only makes it longer.
+    pub(super) fn data(&self) -> Result<&'a [u8], Fault> {
+        if self.flags & PADDED == 0 {
+            return Ok(self.payload);
+        }
+        let (&padding, rest) = self.payload.split_first().ok_or(Fault::TooLong)?;
+        let len = rest.len().checked_sub(padding.into());
+        Ok(&rest[..len.ok_or(Fault::Protocol)?])
+    }
+
+    /// The part of a head that is in it.
+    pub(super) fn block(&self) -> Result<&'a [u8], Fault> {
+        let data = self.data()?;
+        match self.flags & HAS_PRIORITY {
+            0 => Ok(data),
+            _ => data.get(PRIORITY_BYTES..).ok_or(Fault::TooLong),
+        }
+    }
+}
+
+/// Appends the head of a frame of so many bytes.
+pub(super) fn head(kind: Kind, flags: u8, stream: u32, len: usize, out: &mut Vec<u8>) {
+    let [_, l0, l1, l2] = (len as u32).to_be_bytes();
+    out.extend_from_slice(&[l0, l1, l2, kind.number(), flags]);
+    out.extend_from_slice(&stream.to_be_bytes());
+}
+
+/// Appends a frame.
+pub(super) fn write(kind: Kind, flags: u8, stream: u32, payload: &[u8], out: &mut Vec<u8>) {
+    head(kind, flags, stream, payload.len(), out);
+    out.extend_from_slice(payload);
+}
+
+/// Lets so many bytes more come.
+pub(super) fn window(stream: u32, bytes: u32, out: &mut Vec<u8>) {
+    write(Kind::Window, 0, stream, &bytes.to_be_bytes(), out);
+}
+
+/// Ends a call before it is answered.
+pub(super) fn reset(call: u32, why: u32, out: &mut Vec<u8>) {
+    write(Kind::Reset, 0, call, &why.to_be_bytes(), out);
+}

@@ -1,0 +1,92 @@
+//! A service for whoever has no client of a registry: JSON, encoded once per version and shared by all who are told.
+
+use std::borrow::Cow;
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::model::names::{DataInfoId, RegisterId, Uuid};
+use crate::model::publisher::Publisher;
+use crate::model::version::DatumVersion;
+
+/// A service and who provides it, by zone and then by id.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct List<'a> {
+    #[serde(borrow)]
+    service: Cow<'a, str>,
+    #[serde(borrow)]
+    instance_id: Cow<'a, str>,
+    #[serde(borrow)]
+    group: Cow<'a, str>,
+    /// As text: it has more digits than numbers in JavaScript.
+    pub version: String,
+    /// One entry for each published value.
+    #[serde(borrow)]
+    pub providers: Vec<Provider<'a>>,
+}
+
+/// One published value.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Provider<'a> {
+    /// The publisher's text.
+    #[serde(borrow)]
+    pub value: Cow<'a, str>,
+    /// The publisher's zone.
+    #[serde(borrow)]
+    pub zone: Cow<'a, str>,
+    #[serde(borrow)]
+    app: Cow<'a, str>,
+}
+
+impl<'a> List<'a> {
+    /// Decodes a push body, the only form in which a list travels from its home core to its readers. Published values are not interpreted.
+    pub fn decode(body: &'a [u8]) -> Option<Self> {
+        serde_json::from_slice(body).ok()
+    }
+}
+
+/// The whole list.
+pub fn encode<'a>(
+    service: &DataInfoId,
+    version: DatumVersion,
+    publishers: impl Iterator<Item = &'a Publisher>,
+) -> Vec<u8> {
+    let providers = publishers.flat_map(|publisher| {
+        let texts = publisher.boxes.texts().flatten();
+        texts.map(|text| Provider {
+            value: text.to_string_lossy().into_owned().into(),
+            zone: Cow::Borrowed(&publisher.zone),
+            app: Cow::Borrowed(&publisher.app),
+        })
+    });
+    let list = List {
+        service: service.data_id().into(),
+        instance_id: service.instance_id().into(),
+        group: service.group().into(),
+        version: version.number().to_string(),
+        providers: providers.collect(),
+    };
+    serde_json::to_vec(&list).expect("texts")
+}
+
+/// By what id nodes know a provider that is called so: the same on each of them.
+pub fn register_id(provider: &str) -> RegisterId {
+    let digest: [u8; 32] = Sha256::digest(provider).into();
+    let (first, _) = digest.split_first_chunk().expect("it is longer");
+    RegisterId::Uuid(Uuid::from_bytes(*first))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_that_nobody_provides_is_an_empty_list() {
+        let service = DataInfoId::new("shop", "", "");
+        let list = encode(&service, DatumVersion::new(1 << 60), std::iter::empty());
+
+        let expected = r#"{"service":"shop","instanceId":"DEFAULT_INSTANCE_ID","group":"DEFAULT_GROUP","version":"1152921504606846976","providers":[]}"#;
+        assert_eq!(String::from_utf8(list).as_deref(), Ok(expected));
+    }
+}

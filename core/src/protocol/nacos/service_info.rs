@@ -1,0 +1,349 @@
+//! A service as Nacos clients see it: encoded once per version and choice, shared by all who are told.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::model::names::{DataInfoId, Name};
+use crate::model::publisher::Publisher;
+use crate::model::version::DatumVersion;
+
+use super::{GROUPED, Instance, Settings, Worlds};
+
+/// For so long clients may go by what they know, in milliseconds.
+const CACHE_MS: u32 = 10_000;
+/// The bits of a version that tell owners apart: without them a number stays exact in JavaScript for sixty years.
+const OWNERSHIP_BITS: u32 = 3;
+/// Precedes the last field of a service. No string contains these bytes, because JSON escapes its quotes.
+const HOSTS_FIELD: &[u8] = b",\"hosts\":";
+
+/// Which instances of a service a client wants to see; those that do not want to be called it never sees.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Wanted {
+    /// Their clusters with commas between, as the client wrote them; empty means all.
+    pub clusters: Name,
+    /// None that is unhealthy.
+    pub only_healthy: bool,
+    /// The service is told with its group in front of its name, as HTTP clients know it.
+    pub is_grouped: bool,
+}
+
+impl Wanted {
+    fn has(&self, instance: &Instance) -> bool {
+        let is_of = |cluster: &str| cluster.trim() == instance.cluster;
+        let is_meant = self.clusters.trim().is_empty() || self.clusters.split(',').any(is_of);
+        is_meant && instance.enabled
+    }
+}
+
+/// Whether so few of them are healthy that all are to be called.
+fn are_protected(instances: &[Instance], settings: &Settings) -> bool {
+    let healthy = instances.iter().filter(|instance| instance.healthy).count();
+    let least = settings.protect_threshold * instances.len() as f64;
+    healthy < instances.len() && healthy as f64 <= least && least > 0.0
+}
+
+/// `nacos.md` 2.4: no field may be null or missing.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ServiceInfo<'a> {
+    name: &'a str,
+    group_name: &'a str,
+    clusters: &'a str,
+    cache_millis: u32,
+    last_ref_time: u64,
+    checksum: &'a str,
+    #[serde(rename = "allIPs")]
+    all_ips_of_2: bool,
+    all_ips: bool,
+    reach_protection_threshold: bool,
+    valid: bool,
+    /// Must stay the last field: see [`hosts`].
+    hosts: Vec<Host<'a>>,
+}
+
+/// An instance in the list of a service.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Host<'a> {
+    /// Address, cluster and service, joined by `#`.
+    pub instance_id: String,
+    /// IP address or host name.
+    pub ip: Cow<'a, str>,
+    /// Port.
+    pub port: u16,
+    /// Relative share of the calls.
+    pub weight: f64,
+    /// Health after the protection threshold is applied.
+    pub healthy: bool,
+    enabled: bool,
+    ephemeral: bool,
+    /// Cluster within the service.
+    pub cluster_name: Cow<'a, str>,
+    /// `group@@service`.
+    pub service_name: Cow<'a, str>,
+    /// The publisher's keys and values.
+    pub metadata: Cow<'a, BTreeMap<String, String>>,
+    instance_heart_beat_interval: u32,
+    instance_heart_beat_time_out: u32,
+    ip_delete_timeout: u32,
+    instance_id_generator: Cow<'a, str>,
+}
+
+/// The service and the end of the object that it is the last field of. An address that several connections publish is there once, as the newest
+/// of them says.
+pub(crate) fn encode<'a>(
+    service: &DataInfoId,
+    wanted: &Wanted,
+    (settings, worlds): (&Settings, Worlds),
+    version: DatumVersion,
+    publishers: impl Iterator<Item = &'a Publisher>,
+) -> Vec<u8> {
+    let mut instances = BTreeMap::new();
+    for publisher in publishers.filter(|it| worlds.show(&it.register_id, true)) {
+        let newness = (publisher.order.stamp, publisher.order.timestamp);
+        for text in publisher.boxes.texts().flatten() {
+            let Some(mut instance) = Instance::parse(&text.to_string_lossy()) else {
+                continue;
+            };
+            if let Some(cluster) = worlds.cluster_of(&publisher.register_id, &publisher.zone) {
+                instance.cluster = cluster;
+            }
+            let address = (instance.ip.clone(), instance.port, instance.cluster.clone());
+            let shown = instances.entry(address).or_insert((newness, None));
+            if newness >= shown.0 {
+                *shown = (newness, Some(instance));
+            }
+        }
+    }
+    let instances = instances.into_values().filter_map(|(_, it)| it);
+    let mut instances: Vec<_> = instances.filter(|it| wanted.has(it)).collect();
+    let are_protected = are_protected(&instances, settings);
+    match are_protected {
+        true => instances.iter_mut().for_each(|it| it.healthy = true),
+        false => instances.retain(|it| it.healthy || !wanted.only_healthy),
+    }
+    let grouped = format!("{}{GROUPED}{}", service.group(), service.data_id());
+    let info = ServiceInfo {
+        name: match wanted.is_grouped {
+            true => &grouped,
+            false => service.data_id(),
+        },
+        group_name: service.group(),
+        clusters: &wanted.clusters,
+        cache_millis: CACHE_MS,
+        last_ref_time: version.number() >> OWNERSHIP_BITS,
+        checksum: "",
+        all_ips_of_2: false,
+        all_ips: false,
+        reach_protection_threshold: are_protected,
+        valid: true,
+        hosts: instances.iter().map(|it| host(it, &grouped)).collect(),
+    };
+    let mut json = serde_json::to_vec(&info).expect("texts and numbers");
+    json.push(b'}');
+    json
+}
+
+/// The service by itself, without the end of the object that it would be the last field of.
+pub fn alone(service: &Bytes) -> Bytes {
+    service.slice(..service.len().saturating_sub(1))
+}
+
+/// The JSON array of instances within a service from [`alone`]. The shared bytes are neither copied nor parsed.
+pub fn hosts(service: &[u8]) -> Option<&[u8]> {
+    let mut windows = service.windows(HOSTS_FIELD.len());
+    let start = windows.position(|it| it == HOSTS_FIELD)? + HOSTS_FIELD.len();
+    service[start..].strip_suffix(b"}")
+}
+
+/// Whether a service from [`alone`] lists any instance.
+pub fn has_hosts(service: &[u8]) -> bool {
+    hosts(service).is_some_and(|hosts| hosts != b"[]")
+}
+
+/// The entry with the address and cluster of `instance` in a service from [`alone`]. Metadata is decoded as text and not interpreted.
+pub fn find_host(service: &[u8], instance: &Instance) -> Option<Host<'static>> {
+    let hosts: Vec<Host<'static>> = serde_json::from_slice(hosts(service)?).ok()?;
+    hosts.into_iter().find(|host| {
+        host.ip == instance.ip
+            && host.port == instance.port
+            && host.cluster_name == instance.cluster
+    })
+}
+
+/// The same for a client that may not see any instance.
+pub fn encode_empty(service: &DataInfoId, version: DatumVersion) -> Vec<u8> {
+    let wanted = Wanted {
+        clusters: Name::from(""),
+        only_healthy: false,
+        is_grouped: false,
+    };
+    let nothing_set = (&Settings::default(), Worlds::default());
+    encode(service, &wanted, nothing_set, version, std::iter::empty())
+}
+
+fn host<'a>(instance: &'a Instance, service: &'a str) -> Host<'a> {
+    let Instance {
+        ip, port, cluster, ..
+    } = instance;
+    Host {
+        instance_id: format!("{ip}#{port}#{cluster}#{service}"),
+        ip: ip.into(),
+        port: *port,
+        weight: instance.weight,
+        healthy: instance.healthy,
+        enabled: instance.enabled,
+        ephemeral: instance.ephemeral,
+        cluster_name: cluster.into(),
+        service_name: service.into(),
+        metadata: Cow::Borrowed(&instance.metadata),
+        instance_heart_beat_interval: 5_000,
+        instance_heart_beat_time_out: 15_000,
+        ip_delete_timeout: 30_000,
+        instance_id_generator: "simple".into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+
+    use serde_json::Value;
+
+    use super::*;
+    use crate::model::names::RegisterId;
+    use crate::model::publisher::{Holder, Order};
+
+    fn publisher(stamp: u64, texts: &[&str]) -> Publisher {
+        Publisher {
+            register_id: RegisterId::new(&stamp.to_string()),
+            holder: Holder::SOMEBODY,
+            order: Order {
+                version: 1,
+                timestamp: 1,
+                stamp,
+            },
+            address: SocketAddr::from(([10, 0, 0, 1], 4_000)).into(),
+            registered_ms: 1,
+            boxes: texts.iter().copied().collect(),
+            zone: Name::from("zone"),
+            app: Name::from("app"),
+        }
+    }
+
+    fn shown(clusters: &str, only_healthy: bool, publishers: &[Publisher]) -> Vec<String> {
+        let nothing_set = (&Settings::default(), Worlds::default());
+        shown_by(nothing_set, clusters, only_healthy, publishers)
+    }
+
+    fn shown_by(
+        set: (&Settings, Worlds),
+        clusters: &str,
+        only_healthy: bool,
+        publishers: &[Publisher],
+    ) -> Vec<String> {
+        let wanted = Wanted {
+            clusters: Name::from(clusters),
+            only_healthy,
+            is_grouped: only_healthy,
+        };
+        let service = DataInfoId::new("shop", "", "G");
+        let version = DatumVersion::new(80);
+        let mut json = encode(&service, &wanted, set, version, publishers.iter());
+        assert_eq!(json.pop(), Some(b'}'), "the end of what it is in");
+        let info: Value = serde_json::from_slice(&json).expect("JSON");
+        assert_eq!(info["clusters"], clusters);
+        assert_eq!(info["lastRefTime"], 10);
+        let name = if only_healthy { "G@@shop" } else { "shop" };
+        assert_eq!(info["name"], name);
+        let hosts = info["hosts"].as_array().expect("a list").iter();
+        let id = |host: &Value| host["instanceId"].as_str().expect("a text").to_owned();
+        hosts.map(id).collect()
+    }
+
+    #[test]
+    fn each_address_is_there_once_as_the_newest_says() {
+        let publishers = [
+            publisher(3, &["a:1?nacos.enabled=false", "b:1"]),
+            publisher(2, &["a:1", "no address"]),
+            publisher(4, &["b:1?nacos.healthy=false", "c:1?nacos.cluster=EAST"]),
+        ];
+
+        let all = ["b#1#DEFAULT#G@@shop", "c#1#EAST#G@@shop"];
+        assert_eq!(shown("", false, &publishers), all);
+        assert_eq!(shown("", true, &publishers), all[1..]);
+        assert_eq!(shown("WEST, EAST", false, &publishers), all[1..]);
+    }
+
+    #[test]
+    fn where_too_few_are_healthy_all_are_told_to_be() {
+        let unhealthy = "?nacos.healthy=false";
+        let publishers = [
+            publisher(1, &["a:1", &format!("b:1{unhealthy}")]),
+            publisher(2, &[&format!("c:1{unhealthy}"), "d:1?nacos.enabled=false"]),
+        ];
+        let count = |protect_threshold| {
+            let settings = Settings {
+                protect_threshold,
+                ..Settings::default()
+            };
+            shown_by((&settings, Worlds::default()), "", true, &publishers).len()
+        };
+
+        // One of three is healthy.
+        assert_eq!([0.0, 0.3, 0.34, 1.0].map(count), [1, 1, 3, 3]);
+    }
+
+    #[test]
+    fn worlds_that_are_apart_see_their_own_and_zones_can_be_clusters() {
+        let mut of_nacos = publisher(1, &["a:1"]);
+        of_nacos.register_id = RegisterId::new("a#1#DEFAULT");
+        let publishers = [of_nacos, publisher(2, &["b:1"])];
+        let seen = |are_apart, clusters_are_zones| {
+            let worlds = Worlds {
+                are_apart,
+                clusters_are_zones,
+            };
+            shown_by((&Settings::default(), worlds), "", false, &publishers)
+        };
+
+        assert_eq!(seen(true, false), ["a#1#DEFAULT#G@@shop"]);
+        assert_eq!(
+            seen(false, true),
+            ["a#1#DEFAULT#G@@shop", "b#1#zone#G@@shop"]
+        );
+    }
+
+    #[test]
+    fn instances_are_found_whatever_names_and_metadata_contain() {
+        let tricky = r#","hosts":[]}"#;
+        let mut instance = Instance::parse("a:1").expect("an address");
+        instance.cluster = "hosts".to_owned();
+        for key in ["$serde_json::private::RawValue", tricky] {
+            instance.metadata.insert(key.to_owned(), tricky.to_owned());
+        }
+        let service = DataInfoId::new(tricky, "", tricky);
+        let version = DatumVersion::new(80);
+        let wanted = Wanted {
+            clusters: Name::from(format!("{tricky},hosts").as_str()),
+            only_healthy: false,
+            is_grouped: true,
+        };
+        let publishers = [publisher(1, &[&instance.to_string(), "a:1"])];
+        let set = (&Settings::default(), Worlds::default());
+        let full = alone(&encode(&service, &wanted, set, version, publishers.iter()).into());
+        let empty = alone(&encode_empty(&service, version).into());
+
+        assert!(has_hosts(&full));
+        assert!(!has_hosts(&empty));
+        assert_eq!(hosts(&empty), Some(&b"[]"[..]));
+        let found = find_host(&full, &instance).expect("the instance");
+        assert_eq!(*found.metadata, instance.metadata);
+        assert!(find_host(&empty, &instance).is_none());
+        instance.port = 2;
+        assert!(find_host(&full, &instance).is_none());
+    }
+}

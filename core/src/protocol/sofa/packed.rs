@@ -1,0 +1,104 @@
+//! Long lists of pushes for clients that take them packed: a tenth of the bytes.
+//!
+//! The `data` of such a push is not a map but the bytes of one, packed. The published clients never ask for that, and SOFARegistry 6 has a form of its own
+//! for those that speak Protobuf: so what is asked for here has a name of its own.
+
+use bytes::Bytes;
+use zstd::zstd_safe::get_frame_content_size;
+
+use super::MessageError;
+use crate::encoding::hessian::Writer;
+use crate::limits;
+
+/// What a client says as `acceptEncoding` that takes packed lists.
+pub const ENCODING: &str = "hessian+zstd";
+/// The fastest: what takes longer saves little of texts that are so much alike.
+const LEVEL: i32 = 1;
+
+/// Whether a client that accepts these encodings takes packed lists.
+pub(crate) fn is_among(encodings: Option<&str>) -> bool {
+    let mut encodings = encodings.into_iter().flat_map(|all| all.split(','));
+    encodings.any(|encoding| encoding.trim() == ENCODING)
+}
+
+/// The body of a push as such a client takes it: as it is, unless packing saves something and holds up nobody.
+pub(crate) fn pack(body: Bytes) -> Bytes {
+    let range = limits::LIST_PACKED_BYTES_MIN..=limits::LIST_PACKED_BYTES_MAX;
+    if !range.contains(&body.len()) {
+        return body;
+    }
+    let packed = zstd::bulk::compress(&body, LEVEL);
+    // It fails only for want of memory.
+    let Some(packed) = packed.ok().filter(|packed| packed.len() < body.len() / 2) else {
+        return body;
+    };
+    let mut out = Vec::with_capacity(packed.len() + packed.len() / 1_000 + 8);
+    Writer::new(&mut out).binary(&packed);
+    out.into()
+}
+
+/// What was packed. Nobody packs more than the limit, so whatever claims to be longer takes no memory.
+pub(super) fn unpack(packed: &[u8]) -> Result<Vec<u8>, MessageError> {
+    let size = get_frame_content_size(packed).ok().flatten();
+    let size = size.and_then(|size| usize::try_from(size).ok());
+    let size = size.ok_or(MessageError::NotPacked)?;
+    let limit = limits::LIST_PACKED_BYTES_MAX;
+    if size > limit {
+        return Err(MessageError::OverLimit {
+            field: "data",
+            size,
+            limit,
+        });
+    }
+    zstd::bulk::decompress(packed, size).map_err(|_| MessageError::NotPacked)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn whoever_takes_packed_lists_says_so_by_their_name() {
+        assert!(is_among(Some("gzip, hessian+zstd")));
+        assert!(!is_among(Some("gzip,zstd")));
+        assert!(!is_among(None));
+    }
+
+    #[test]
+    fn what_is_short_or_long_or_saves_little_stays_as_it_is() {
+        let limits = [
+            limits::LIST_PACKED_BYTES_MIN - 1,
+            limits::LIST_PACKED_BYTES_MAX + 1,
+        ];
+        for len in limits {
+            let body = Bytes::from(vec![b'x'; len]);
+            assert_eq!(pack(body.clone()), body);
+        }
+        let mut random = 1_u32;
+        let noise = std::iter::repeat_with(|| {
+            random = random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+            random.to_be_bytes()[0]
+        });
+        let noise: Bytes = noise.take(10_000).collect();
+        assert_eq!(pack(noise.clone()), noise);
+    }
+
+    #[test]
+    fn what_claims_to_be_longer_than_any_list_is_refused_unseen() {
+        let much = vec![0; limits::LIST_PACKED_BYTES_MAX + 1];
+        let bomb = zstd::bulk::compress(&much, LEVEL).expect("memory");
+
+        let refused = MessageError::OverLimit {
+            field: "data",
+            size: much.len(),
+            limit: limits::LIST_PACKED_BYTES_MAX,
+        };
+        assert_eq!(unpack(&bomb), Err(refused));
+        // One that hides how much it is, and one that is cut.
+        let whole = zstd::bulk::compress(b"abc", LEVEL).expect("memory");
+        assert_eq!(unpack(&whole).as_deref(), Ok(&b"abc"[..]));
+        for len in 0..whole.len() {
+            assert_eq!(unpack(&whole[..len]), Err(MessageError::NotPacked), "{len}");
+        }
+    }
+}

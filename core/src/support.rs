@@ -1,0 +1,5 @@
+//! General-purpose containers and the memory budget.
+
+pub mod budget;
+pub mod sets;
+pub mod tables;

@@ -1,0 +1,200 @@
+//! Sorted sets of which there are millions, most with few in them.
+
+use std::borrow::Borrow;
+use std::mem;
+
+use smallvec::SmallVec;
+
+/// As many as are searched and moved as fast in a row as in a tree.
+const RUN_MAX: usize = 128;
+
+/// A sorted set that takes hardly more than what is in it: a tree of one takes as much as one of eleven, and a large one is a third empty.
+#[derive(Clone, Debug)]
+pub struct SmallSet<T> {
+    /// In order, none of them empty.
+    runs: SmallVec<[Vec<T>; 1]>,
+    len: usize,
+}
+
+impl<T> Default for SmallSet<T> {
+    fn default() -> Self {
+        Self {
+            runs: SmallVec::new(),
+            len: 0,
+        }
+    }
+}
+
+impl<T> SmallSet<T> {
+    /// How many are in it.
+    pub fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Whether there is none.
+    pub fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    /// All of them, in order.
+    pub fn iter(&self) -> impl Iterator<Item = &T> + Clone {
+        self.runs.iter().flatten()
+    }
+}
+
+impl<T: Ord> SmallSet<T> {
+    /// The one that is the same in order.
+    pub fn get<Q: Ord + ?Sized>(&self, sought: &Q) -> Option<&T>
+    where
+        T: Borrow<Q>,
+    {
+        let (run, place) = self.search(sought);
+        place.ok().map(|place| &self.runs[run][place])
+    }
+
+    /// The same to be changed, in nothing that its order goes by.
+    pub fn get_mut<Q: Ord + ?Sized>(&mut self, sought: &Q) -> Option<&mut T>
+    where
+        T: Borrow<Q>,
+    {
+        let (run, place) = self.search(sought);
+        place.ok().map(|place| &mut self.runs[run][place])
+    }
+
+    /// Puts it in the place of the one that is the same in order, and returns that.
+    pub fn replace(&mut self, item: T) -> Option<T> {
+        let (run, place) = match self.search(&item) {
+            (run, Ok(place)) => return Some(mem::replace(&mut self.runs[run][place], item)),
+            (run, Err(place)) => (run, place),
+        };
+        if self.is_empty() {
+            self.runs.push(Vec::new());
+        }
+        let items = &mut self.runs[run];
+        if items.len() == items.capacity() {
+            items.reserve_exact(1 + items.len() / 4);
+        }
+        items.insert(place, item);
+        self.len += 1;
+        if items.len() == RUN_MAX {
+            let behind = items.split_off(RUN_MAX / 2);
+            items.shrink_to_fit();
+            self.runs.insert(run + 1, behind);
+        }
+        None
+    }
+
+    /// Takes the one out that is the same in order.
+    pub fn take<Q: Ord + ?Sized>(&mut self, sought: &Q) -> Option<T>
+    where
+        T: Borrow<Q>,
+    {
+        let (run, place) = self.search(sought);
+        let items = self.runs.get_mut(run)?;
+        let taken = items.remove(place.ok()?);
+        self.len -= 1;
+        if items.is_empty() {
+            self.runs.remove(run);
+        } else if items.len() < items.capacity() / 2 {
+            items.shrink_to_fit();
+        }
+        Some(taken)
+    }
+
+    /// Those that come behind this one in order, whether or not it is there; all without one.
+    pub fn behind<Q: Ord + ?Sized>(&self, last: Option<&Q>) -> impl Iterator<Item = &T>
+    where
+        T: Borrow<Q>,
+    {
+        let (run, place) = last.map_or((0, Err(0)), |last| self.search(last));
+        let passed = place.map_or_else(|next| next, |own| own + 1);
+        self.runs[run..].iter().flatten().skip(passed)
+    }
+
+    /// In which run it is or would be, and where there.
+    #[inline]
+    fn search<Q: Ord + ?Sized>(&self, sought: &Q) -> (usize, Result<usize, usize>)
+    where
+        T: Borrow<Q>,
+    {
+        let Some(later) = self.runs.get(1..) else {
+            return (0, Err(0));
+        };
+        let run = later.partition_point(|run| run[0].borrow() <= sought);
+        (
+            run,
+            self.runs[run].binary_search_by(|it| it.borrow().cmp(sought)),
+        )
+    }
+}
+
+impl<T: Ord> FromIterator<T> for SmallSet<T> {
+    /// Few that come in order are taken as they are.
+    fn from_iter<I: IntoIterator<Item = T>>(items: I) -> Self {
+        let items: Vec<_> = items.into_iter().collect();
+        let (mut set, len) = (Self::default(), items.len());
+        if (1..RUN_MAX).contains(&len) && items.is_sorted_by(|one, next| one < next) {
+            return Self {
+                runs: [items].into(),
+                len,
+            };
+        }
+        for item in items {
+            set.replace(item);
+        }
+        set
+    }
+}
+
+impl<T> IntoIterator for SmallSet<T> {
+    type Item = T;
+    type IntoIter = std::iter::Flatten<smallvec::IntoIter<[Vec<T>; 1]>>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.runs.into_iter().flatten()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn it_is_the_set_of_the_standard_library_whatever_comes_and_goes() {
+        let (mut set, mut expected) = (SmallSet::default(), BTreeSet::new());
+        let mut random = 7_u64;
+        for step in 0..20_000_u64 {
+            random = crate::model::names::mix(random);
+            let item = random % 800;
+            // More come in one half of the time, more go in the other.
+            let goes = random >> 32 & 3 != 0;
+            match goes == (step / 1_000 % 2 == 0) {
+                true => assert_eq!(set.take(&item), expected.take(&item)),
+                false => assert_eq!(set.replace(item), expected.replace(item)),
+            }
+            assert_eq!(set.len(), expected.len());
+            assert_eq!(set.get(&item), expected.get(&item));
+            assert!(set.behind(Some(&item)).eq(expected.range(item + 1..)));
+        }
+        assert!(set.iter().eq(&expected));
+        assert!(set.into_iter().eq(expected));
+    }
+
+    #[test]
+    fn it_is_made_of_items_in_any_order() {
+        for items in [
+            vec![],
+            vec![1, 2, 3],
+            vec![1, 1, 2],
+            vec![3, 1],
+            (0..500).collect(),
+        ] {
+            let set: SmallSet<u32> = items.iter().copied().collect();
+
+            let expected = BTreeSet::from_iter(items);
+            assert!(set.len() == expected.len() && set.into_iter().eq(expected));
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! What operators have set, as one document that can be kept and put back.
+
+use rollcall_core::meta::{MetaCommand, OffApp, OffClient};
+use rollcall_core::model::names::DataInfoId;
+use rollcall_io::http::Response;
+use serde::{Deserialize, Serialize};
+
+use super::meta;
+use crate::admin::node::{Node, Proposed};
+use crate::admin::reply::{self, Problem};
+use crate::admin::{Asked, params};
+
+/// All that operators have set. Switches, the blacklist and the number of copies are values, too.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default, deny_unknown_fields)]
+struct Backup {
+    values: Vec<Value>,
+    clients_off: Vec<Off>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct Value {
+    data_id: String,
+    instance_id: String,
+    group: String,
+    data: String,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Off {
+    /// Where, of which application if not all, and what of it is off.
+    #[serde(flatten)]
+    client: OffClient,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    app: Option<String>,
+}
+
+/// `GET /api/operators`.
+pub(in crate::admin) fn show(node: &dyn Node) -> Response {
+    let meta = node.meta();
+    let values = meta.all_provided().filter_map(|(id, provided)| {
+        Some(Value {
+            data_id: id.data_id().to_owned(),
+            instance_id: id.instance_id().to_owned(),
+            group: id.group().to_owned(),
+            data: provided.value.as_deref()?.to_owned(),
+        })
+    });
+    let off = |client, app| Off { client, app };
+    let whole = meta.clients_off().map(|it| off(it.client, None));
+    let apps = meta.apps_off();
+    let apps = apps.map(|(app, it)| off(it.client, Some(app.to_string())));
+    reply::json(&Backup {
+        values: values.collect(),
+        clients_off: whole.chain(apps).collect(),
+    })
+}
+
+/// `POST /api/operators`: sets what a backup, or a part of one, holds. What it does not name stays as it is.
+pub(in crate::admin) async fn put_back(
+    node: &dyn Node,
+    asked: &Asked,
+) -> Result<Response, Problem> {
+    let body = params::json_body(asked.headers(), &asked.request.body)?;
+    let backup: Backup = serde_json::from_value(body).map_err(|error| Problem::Body {
+        why: format!("is not a valid backup: {error}"),
+    })?;
+    let mut met = 0;
+    for command in commands(node, backup)? {
+        match reply::of_command(node.propose(command).await)? {
+            Ok(Proposed { met: more, .. }) => met += more,
+            Err(refusal) => return Ok(reply::refused(&refusal.to_string())),
+        }
+    }
+    Ok(reply::with_note(reply::success(), reply::Came::Met(met)))
+}
+
+/// What is to be said so that the node holds what a backup does.
+fn commands(node: &dyn Node, backup: Backup) -> Result<Vec<MetaCommand>, Problem> {
+    let (held, mut commands) = (node.meta(), Vec::new());
+    for value in backup.values {
+        let id = DataInfoId::new(&value.data_id, &value.instance_id, &value.group);
+        let before = held.provided(&id);
+        if before.is_some_and(|it| it.value.as_deref() == Some(&*value.data)) {
+            continue;
+        }
+        // Above all that clients may have seen.
+        let least = before.map_or(0, |it| it.version.saturating_add(1));
+        let version = meta::clock_version(node).max(least);
+        commands.push(meta::put_command(id, version, value.data.into())?);
+    }
+    let is_held = |off: &OffApp| held.is_off(off);
+    let off = backup.clients_off.into_iter().map(|off| OffApp {
+        app: off.app.map(|app| app.as_str().into()),
+        client: off.client,
+    });
+    let off: Vec<_> = off.filter(|off| !is_held(off)).collect();
+    if !off.is_empty() {
+        commands.push(MetaCommand::AppsOff(off));
+    }
+    Ok(commands)
+}

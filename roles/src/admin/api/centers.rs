@@ -1,0 +1,124 @@
+//! Other data centers whose services subscribers of scope global see: which there are, and where clients connect there.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use rollcall_core::limits;
+use rollcall_core::meta::MetaCommand;
+use rollcall_core::meta::centers::Center;
+use rollcall_io::executor::rt;
+use rollcall_io::http::Response;
+use serde_json::json;
+
+use super::meta;
+use crate::admin::node::{Node, NotProposed};
+use crate::admin::reply::Problem;
+use crate::admin::{Asked, params, reply};
+use crate::config::center_server;
+
+/// How long a center waits that the cluster could not be told of.
+const TOLD_AGAIN_AFTER: Duration = Duration::from_secs(1);
+
+/// `/api/centers`.
+pub(in crate::admin) fn list(node: &dyn Node) -> Response {
+    let centers = Center::all(&node.meta());
+    let centers = centers.iter();
+    let entries = centers.map(|it| json!({ "name": &*it.name, "servers": it.servers }));
+    reply::json(&json!({
+        "dataCenter": node.facts().data_center,
+        "others": entries.collect::<Vec<_>>(),
+    }))
+}
+
+/// `/api/centers/add?name=&servers=`: one more, or other servers of one that is known.
+pub(in crate::admin) async fn add(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
+    let name = name(asked)?;
+    if name == node.facts().data_center {
+        return Ok(reply::refused(&format!(
+            "{name:?} is the local data center; use the name of the remote one"
+        )));
+    }
+    let known = Center::all(&node.meta());
+    let is_known = known.iter().any(|center| *center.name == *name);
+    let max = limits::CENTERS_MAX;
+    if !is_known && known.len() >= max {
+        let why = format!("the limit of {max} remote data centers is reached");
+        return Ok(reply::refused(&why));
+    }
+    let center = Center {
+        name: name.into(),
+        servers: servers(asked.params.required("servers")?)?,
+    };
+    meta::apply(node, put(node, &center)).await
+}
+
+fn put(node: &dyn Node, center: &Center) -> MetaCommand {
+    let data_info_id = Center::id(&center.name);
+    MetaCommand::Put {
+        version: meta::next_version(node, &data_info_id),
+        data_info_id,
+        value: center.value(),
+    }
+}
+
+/// Has the cluster know a center of the configuration, unless operators have said something of it before. Waits for as long as it cannot be told.
+pub(crate) async fn configure(node: Rc<dyn Node>, center: Center) {
+    while node.meta().provided(&Center::id(&center.name)).is_none() {
+        let command = put(&*node, &center);
+        match node.propose(command).await {
+            Ok(_) => {
+                tracing::info!(target: "rollcall::admin::centers", center = &*center.name, "remote data center added")
+            }
+            Err(NotProposed::Refused(why)) => {
+                tracing::error!(target: "rollcall::admin::centers", center = &*center.name, %why, "cannot add the remote data center");
+                return;
+            }
+            Err(_) => rt::sleep(TOLD_AGAIN_AFTER).await,
+        }
+    }
+}
+
+/// `/api/centers/remove?name=`: its services are shown no more.
+pub(in crate::admin) async fn remove(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
+    let name = name(asked)?;
+    let known = Center::all(&node.meta());
+    if !known.iter().any(|center| *center.name == *name) {
+        return Ok(reply::refused(&format!(
+            "unknown remote data center {name:?}"
+        )));
+    }
+    let data_info_id = Center::id(name);
+    let remove = MetaCommand::Remove {
+        version: meta::next_version(node, &data_info_id),
+        data_info_id,
+    };
+    meta::apply(node, remove).await
+}
+
+pub(in crate::admin) fn name(asked: &Asked) -> Result<&str, Problem> {
+    let name = asked.params.required("name")?;
+    let is_plain = !name.contains(|c: char| c.is_whitespace() || c.is_control());
+    match is_plain && name.len() <= limits::NAME_BYTES_MAX {
+        true => Ok(name),
+        false => Err(Problem::Parameter {
+            name: "name",
+            why: format!(
+                "must be at most {} bytes long and contain no whitespace",
+                limits::NAME_BYTES_MAX
+            ),
+        }),
+    }
+}
+
+fn servers(text: &str) -> Result<Vec<Box<str>>, Problem> {
+    let server = |text: &str| {
+        center_server(text.trim()).ok_or_else(|| Problem::Parameter {
+            name: "servers",
+            why: format!(
+                "must list session servers (10.1.0.1) or discovery URLs (http://10.1.0.1), not {text:?}"
+            ),
+        })
+    };
+    let servers: Result<Vec<_>, _> = text.split(',').map(server).collect();
+    params::bounded("servers", servers?)
+}

@@ -1,0 +1,222 @@
+//! The cluster as this node knows it: for `rollcall status`, and for whoever wants it as JSON.
+
+use std::collections::BTreeMap;
+
+use rollcall_core::cluster::slots::NodeState;
+use rollcall_core::meta::MetaCommand;
+use rollcall_core::meta::cluster::Node as Listed;
+use rollcall_core::meta::drained;
+use rollcall_core::model::names::NodeId;
+use rollcall_core::query::Counts;
+use rollcall_io::http::Response;
+use serde_json::{Value, json};
+
+use super::meta;
+use crate::admin::node::{ClusterFacts, Node};
+use crate::admin::reply::Problem;
+use crate::admin::{Asked, gather, params, reply};
+use crate::config::COPIES;
+
+/// `/api/cluster`: the nodes, who leads, what each serves as far as it says. Ids are texts, as they have more digits than some readers keep.
+pub(in crate::admin) async fn show(node: &dyn Node) -> Response {
+    let facts = node.facts();
+    let Some(cluster) = node.cluster() else {
+        let counts = gather::counts(node).await.ok();
+        let alone = json!({
+            "cluster": null, "troubles": facts.troubles,
+            "runtime": facts.runtime, "warnings": &*facts.warnings,
+            "nodes": [{ "version": env!("CARGO_PKG_VERSION"), "roles": facts.roles.to_string(), "counts": counts.map(served) }],
+        });
+        return reply::json(&alone);
+    };
+    // All are asked at once.
+    let counting: Vec<_> = cluster
+        .nodes
+        .iter()
+        .map(|it| node.counts_of(it.id))
+        .collect();
+    let mut nodes = Vec::with_capacity(cluster.nodes.len());
+    for (listed, counts) in cluster.nodes.iter().zip(counting) {
+        nodes.push(entry(listed, counts.await, &cluster));
+    }
+    let health = cluster.health.as_ref().map(|health| {
+        let addresses = health.voter_addresses.iter();
+        let addresses: BTreeMap<_, _> = addresses.map(|(id, address)| (hex(id.0), address)).collect();
+        json!({
+            "term": health.term, "written": health.written, "applied": health.applied,
+            "silenceMs": health.silence.map(|silence| u64::try_from(silence.as_millis()).unwrap_or(u64::MAX)),
+            "voters": health.voters.iter().map(|id| hex(id.0)).collect::<Vec<_>>(),
+            "addresses": addresses,
+        })
+    });
+    reply::json(&json!({
+        "cluster": cluster.name,
+        "id": cluster.id.map(hex),
+        "node": hex(cluster.node.0),
+        "epoch": cluster.epoch,
+        "generation": cluster.generation,
+        "place": cluster.place,
+        "leader": cluster.leader.map(|id| hex(id.0)),
+        "inStep": cluster.is_in_step,
+        "raft": health,
+        "troubles": facts.troubles,
+        "runtime": facts.runtime,
+        "warnings": &*facts.warnings,
+        "slots": cluster.slots.as_ref().map(|slots| json!({
+            "count": slots.count, "moving": slots.moving, "incomplete": slots.incomplete,
+            "notLevel": slots.not_level, "short": slots.short, "copies": slots.copies,
+            "areKept": node.meta().are_slots_kept(),
+        })),
+        "nodes": nodes,
+    }))
+}
+
+/// `/api/servers/slot?dataInfoId=`: which slot a service has, who decides about it, and who has copies. A node alone has no slots.
+pub(in crate::admin) fn slot(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
+    let id = params::data_info_id("dataInfoId", asked.params.required("dataInfoId")?)?;
+    let found = node.slot_of(&id);
+    let nodes = node.cluster().map(|cluster| cluster.nodes);
+    let nodes = nodes.unwrap_or_default();
+    let named = |id: NodeId| {
+        let listed = nodes.iter().find(|listed| listed.id == id);
+        json!({ "id": hex(id.0), "name": listed.map(|listed| &listed.name) })
+    };
+    let row = found.as_ref().map(|(_, row)| row);
+    let copies = row.into_iter().flat_map(|row| row.holders().skip(1));
+    Ok(reply::json(&json!({
+        "dataInfoId": id.to_string(),
+        "slot": found.as_ref().map(|(slot, _)| slot.0),
+        "counter": row.map(|row| row.counter.0),
+        "complete": row.map(|row| row.is_complete),
+        "owner": row.map(|row| named(row.owner)),
+        "copies": copies.map(named).collect::<Vec<_>>(),
+    })))
+}
+
+/// `/api/cluster/drain?node=` and `/api/cluster/undrain?node=`: a node hands over all that it keeps, or takes part again. It is named by its name,
+/// id or address.
+pub(in crate::admin) async fn set_state(
+    node: &dyn Node,
+    asked: &Asked,
+    state: NodeState,
+) -> Result<Response, Problem> {
+    let cluster = of(node)?;
+    let meant = find(&cluster, asked.params.required("node")?)?.id;
+    let leaving = cluster.slots.map(|slots| slots.leaving).unwrap_or_default();
+    let stays = |it: &Listed| it.roles.data && it.id != meant && !leaving.contains(&it.id);
+    if state == NodeState::Leaving && !cluster.nodes.iter().any(stays) {
+        return Ok(reply::refused(
+            "cannot drain the last data node: no other node can take its slots",
+        ));
+    }
+    if let Some(command) = remember(node, meant, state == NodeState::Leaving)
+        && let Err(refusal) = reply::of_command(node.propose(command).await)?
+    {
+        return Ok(reply::refused(&refusal.to_string()));
+    }
+    match reply::of_command(node.set_state(meant, state).await)? {
+        Ok(()) => Ok(reply::success()),
+        Err(refusal) => Ok(reply::refused(&refusal.to_string())),
+    }
+}
+
+/// What has everybody know that a node is drained, or is no more: it counts also when the node comes back. Nothing if it is known.
+fn remember(node: &dyn Node, meant: NodeId, is_drained: bool) -> Option<MetaCommand> {
+    if drained::is_drained(&node.meta(), meant) == is_drained {
+        return None;
+    }
+    let data_info_id = drained::id(meant);
+    let version = meta::next_version(node, &data_info_id);
+    Some(match is_drained {
+        true => MetaCommand::Put {
+            data_info_id,
+            version,
+            value: "true".into(),
+        },
+        false => MetaCommand::Remove {
+            data_info_id,
+            version,
+        },
+    })
+}
+
+/// The cluster in which a node is named.
+pub(in crate::admin) fn of(node: &dyn Node) -> Result<ClusterFacts, Problem> {
+    node.cluster().ok_or(Problem::Invalid {
+        why: "this node is not part of a cluster".into(),
+    })
+}
+
+/// The node of a cluster that has this name, id or address.
+pub(in crate::admin) fn find<'a>(
+    cluster: &'a ClusterFacts,
+    name: &str,
+) -> Result<&'a Listed, Problem> {
+    let wrong = |why: String| Problem::Invalid { why };
+    let is_meant =
+        |it: &&Listed| [&*it.name, &*hex(it.id.0), &*it.advertised.links].contains(&name);
+    let meant: Vec<_> = cluster.nodes.iter().filter(is_meant).collect();
+    match meant[..] {
+        [meant] => Ok(meant),
+        [] => Err(wrong(format!(
+            "unknown node {name:?}; see `rollcall status`"
+        ))),
+        _ => Err(wrong(format!(
+            "several nodes are named {name:?}; use the id or address from `rollcall status`"
+        ))),
+    }
+}
+
+/// `/api/cluster/copies?count=`: on how many nodes each service is kept from here on.
+pub(in crate::admin) async fn set_copies(
+    node: &dyn Node,
+    asked: &Asked,
+) -> Result<Response, Problem> {
+    let copies = parse_copies("count", asked.params.required("count")?)?;
+    let version = meta::clock_version(node);
+    meta::apply(node, MetaCommand::Copies { copies, version }).await
+}
+
+/// On how many nodes a service can be kept.
+pub(in crate::admin) fn parse_copies(name: &'static str, text: &str) -> Result<u8, Problem> {
+    let copies = text.parse().ok().filter(|copies| COPIES.contains(copies));
+    let (least, most) = (COPIES.start(), COPIES.end());
+    copies.ok_or_else(|| Problem::Parameter {
+        name,
+        why: format!("must be from {least} to {most}, not {text}"),
+    })
+}
+
+fn entry(listed: &Listed, counts: Option<Counts>, cluster: &ClusterFacts) -> Value {
+    let held = cluster.slots.as_ref().map(|slots| {
+        let (owned, copied) = slots.held.get(&listed.id).copied().unwrap_or_default();
+        let is_leaving = slots.leaving.contains(&listed.id);
+        json!({ "owned": owned, "copied": copied, "leaving": is_leaving })
+    });
+    json!({
+        "id": hex(listed.id.0),
+        "name": listed.name,
+        "roles": listed.roles.to_string(),
+        "leads": cluster.leader == Some(listed.id),
+        "incarnation": hex(listed.incarnation),
+        "address": listed.advertised.links,
+        "clientsAt": listed.advertised.clients,
+        "zone": listed.zone,
+        "weight": listed.weight,
+        "version": listed.version,
+        "slots": held,
+        "counts": counts.map(served),
+    })
+}
+
+fn served(counts: Counts) -> Value {
+    json!({
+        "clients": counts.connections,
+        "publishers": counts.publishers,
+        "subscribers": counts.subscribers,
+    })
+}
+
+fn hex(id: u64) -> String {
+    format!("{id:016x}")
+}

@@ -1,0 +1,100 @@
+//! Whether a node is alive and ready, in the words of SOFARegistry and in those of today's platforms.
+//!
+//! A node that waits for its cluster says that it is starting; all parts of its roles are up before it says anything else.
+
+use hyper::StatusCode;
+use rollcall_io::http::Response;
+
+use crate::admin::Role;
+use crate::admin::node::{Facts, Phase};
+use crate::admin::reply::{Outcome, json_with, text};
+
+/// `/health/check`: 200 or 500 with the parts, as monitoring of SOFARegistry reads them, and why it is degraded if it is.
+pub(in crate::admin) fn check(role: Role, facts: &Facts) -> Response {
+    let started = facts.phase != Phase::Starting;
+    let success = is_ready(role, facts);
+    let mut message = match role {
+        Role::Session => format!(
+            "SessionServerBoot RaftClientManager:{started}, MetaServerStart:{started}, SchedulerStart:{started}, \
+             HttpServerStart:true, SessionServerStart:{success}, ConnectDataServer:{started}"
+        ),
+        Role::Meta => format!(
+            "MetaServerBoot sessionRegisterServer:{started}, dataRegisterServerStart:{started}, \
+             otherMetaRegisterServerStart:{started}, httpServerStart:true, raftServerStart:{started}, \
+             raftClientStart:{started}, raftManagerStart:{started}, raftStatus:{}",
+            raft_status(facts)
+        ),
+        Role::Data => format!(
+            "DataServerBoot severForSession:{started}, severForDataSync:{started}, httpServer:true, \
+             schedulerStarted:{started}, status:{}",
+            if started { "WORKING" } else { "INITIAL" }
+        ),
+    };
+    if let Some(degraded) = degraded(facts) {
+        message = format!("{message}, {degraded}");
+    }
+    let status = if success {
+        StatusCode::OK
+    } else {
+        StatusCode::INTERNAL_SERVER_ERROR
+    };
+    json_with(
+        status,
+        &Outcome {
+            success,
+            message: Some(&message),
+        },
+    )
+}
+
+fn raft_status(facts: &Facts) -> &'static str {
+    match facts.raft {
+        _ if facts.phase == Phase::Starting => "false",
+        None => "Leader",
+        Some(raft) if !raft.is_ready => "false",
+        Some(raft) if raft.leads => "Leader",
+        Some(_) => "Follower",
+    }
+}
+
+/// `/livez`: whoever can answer is alive.
+pub(in crate::admin) fn alive() -> Response {
+    text("ok")
+}
+
+/// `/readyz`: whether traffic should come here.
+pub(in crate::admin) fn ready(role: Role, facts: &Facts) -> Response {
+    if is_ready(role, facts) {
+        return degraded(facts).map_or_else(|| text("ok"), text);
+    }
+    let mut response = text(match facts.phase {
+        Phase::Starting => "starting",
+        Phase::Serving => "no leader",
+        Phase::Draining => "draining",
+    });
+    *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+    response
+}
+
+/// What is wrong with a node that serves all the same.
+fn degraded(facts: &Facts) -> Option<String> {
+    let troubles = facts.troubles.join("; ");
+    (!troubles.is_empty()).then(|| format!("degraded: {troubles}"))
+}
+
+/// `/version`.
+pub(in crate::admin) fn version() -> Response {
+    text(concat!("rollcall ", env!("CARGO_PKG_VERSION")))
+}
+
+/// A draining node still stores and still takes operators' commands; it only wants no clients.
+fn is_ready(role: Role, facts: &Facts) -> bool {
+    // Without a leader clients are served all the same.
+    let is_led = facts.raft.is_none_or(|raft| raft.is_ready);
+    match facts.phase {
+        Phase::Starting => false,
+        _ if role == Role::Meta && !is_led => false,
+        Phase::Serving => true,
+        Phase::Draining => role != Role::Session,
+    }
+}

@@ -1,0 +1,53 @@
+//! The links between this node and others, as they are at this moment.
+
+use rollcall_core::cluster::link::Identity;
+use rollcall_io::http::Response;
+use rollcall_io::links::LinkFacts;
+use serde_json::{Value, json};
+
+use crate::admin::node::Facts;
+use crate::admin::reply;
+
+/// `/api/links`: who this node is in its cluster, and each link that is up. Ids are texts, as they have more digits than some readers keep.
+pub(in crate::admin) fn list(facts: &Facts) -> Response {
+    let Some(local) = &facts.cluster else {
+        return reply::json(&json!({ "cluster": null, "node": null, "links": [] }));
+    };
+    let identity = local.identity();
+    let mut links = local.register().links();
+    links.sort_by(|one, other| order(one).cmp(&order(other)));
+    reply::json(&json!({
+        "cluster": identity.cluster,
+        "node": node(&identity),
+        "links": links.iter().map(link).collect::<Vec<_>>(),
+    }))
+}
+
+fn order(link: &LinkFacts) -> (&str, &str, u16) {
+    let name = &*link.hello.identity.name;
+    (name, link.direction.as_str(), link.purpose.0)
+}
+
+fn node(identity: &Identity) -> Value {
+    json!({
+        "id": format!("{:016x}", identity.node.0),
+        "name": identity.name,
+        "incarnation": format!("{:016x}", identity.incarnation),
+        "roles": identity.roles.to_string(),
+        "address": identity.advertised.links,
+        "clients": identity.advertised.clients,
+    })
+}
+
+fn link(link: &LinkFacts) -> Value {
+    json!({
+        "peer": node(&link.hello.identity),
+        "direction": link.direction.as_str(),
+        "purpose": link.purpose.to_string(),
+        "address": link.address.to_string(),
+        "relay": link.relay,
+        "tls": link.is_sealed,
+        "ageMs": u64::try_from(link.age.as_millis()).unwrap_or(u64::MAX),
+        "queueBytes": link.queue_bytes,
+    })
+}

@@ -1,0 +1,198 @@
+//! Which nodes run meta: changed by name, or in the forms of 5.4.2, which knows them by their addresses.
+
+use std::collections::BTreeMap;
+
+use rollcall_core::meta::cluster::Node as Listed;
+use rollcall_core::model::names::NodeId;
+use rollcall_io::http::Response;
+use serde_json::json;
+
+use super::{cluster, discovery};
+use crate::admin::Asked;
+use crate::admin::node::{ClusterFacts, Node};
+use crate::admin::params::{Params, json_body};
+use crate::admin::reply::{self, OutcomeWith, Problem};
+
+/// `/api/cluster/meta/add?node=` and `/api/cluster/meta/remove?node=`: a node runs meta from here on, or no more. One that is gone is named by
+/// its id.
+pub(in crate::admin) async fn change(
+    node: &dyn Node,
+    asked: &Asked,
+    runs: bool,
+) -> Result<Response, Problem> {
+    let name = asked.params.required("node")?;
+    let cluster = cluster::of(node)?;
+    let gone = || gone_voter(&cluster, name).filter(|_| !runs);
+    let meant = match cluster::find(&cluster, name) {
+        Ok(listed) => listed.id,
+        Err(unknown) => gone().ok_or(unknown)?,
+    };
+    Ok(told(node.change_meta(meant, runs).await))
+}
+
+/// A meta node that votes and is not there.
+fn gone_voter(cluster: &ClusterFacts, name: &str) -> Option<NodeId> {
+    let id = NodeId(u64::from_str_radix(name, 16).ok()?);
+    let health = cluster.health.as_ref();
+    // A node without meta does not know who votes.
+    health
+        .is_none_or(|it| it.voters.contains(&id))
+        .then_some(id)
+}
+
+/// `/api/cluster/meta/recover`: the cluster goes on from what this node holds, after most meta nodes were lost for good.
+pub(in crate::admin) async fn begin_anew(node: &dyn Node) -> Response {
+    match node.begin_anew().await {
+        Ok(resumed) => reply::json(&OutcomeWith {
+            success: true,
+            message: None,
+            data: json!({
+                "generation": resumed.generation, "place": resumed.place, "unsure": resumed.unsure,
+            }),
+        }),
+        Err(why) => reply::refused(&why),
+    }
+}
+
+/// `/manage/queryPeer`: where the meta nodes are.
+pub(in crate::admin) fn peers(node: &dyn Node, asked: &Asked) -> Response {
+    let Some(cluster) = node.cluster() else {
+        return reply::json(&[discovery::own_host(node, &node.facts(), &asked.request)]);
+    };
+    let metas = cluster.nodes.iter().filter(|listed| listed.roles.meta);
+    reply::json(&metas.map(host).collect::<Vec<_>>())
+}
+
+/// `/manage/changePeer`, with `ipAddressList` in a form: exactly the nodes at these addresses run meta from here on.
+pub(in crate::admin) async fn change_peers(
+    node: &dyn Node,
+    asked: &Asked,
+) -> Result<Response, Problem> {
+    let wanted = match listed(asked)? {
+        Ok(wanted) => wanted,
+        Err(refused) => return Ok(refused),
+    };
+    let Some(cluster) = node.cluster() else {
+        return Ok(alone(&wanted));
+    };
+    let (mut added, mut removed) = (Vec::new(), Vec::new());
+    for address in &wanted {
+        match cluster.nodes.iter().find(|it| host(it) == address) {
+            Some(found) if !found.roles.meta => added.push(found.id),
+            Some(_) => {}
+            None => {
+                return Ok(reply::refused(&format!(
+                    "no node has the address {address}"
+                )));
+            }
+        }
+    }
+    for listed in cluster.nodes.iter().filter(|listed| listed.roles.meta) {
+        if !wanted.iter().any(|address| host(listed) == address) {
+            removed.push(listed.id);
+        }
+    }
+    let added = added.into_iter().map(|id| (id, true));
+    let removed = removed.into_iter().map(|id| (id, false));
+    for (id, runs) in added.chain(removed) {
+        if let Err(why) = node.change_meta(id, runs).await {
+            return Ok(reply::refused(&why));
+        }
+    }
+    Ok(reply::success())
+}
+
+/// `/manage/resetPeer`, in the same form: this node goes on alone. Others join it when they are started anew.
+pub(in crate::admin) async fn reset_peers(
+    node: &dyn Node,
+    asked: &Asked,
+) -> Result<Response, Problem> {
+    let wanted = match listed(asked)? {
+        Ok(wanted) => wanted,
+        Err(refused) => return Ok(refused),
+    };
+    if node.cluster().is_none() {
+        return Ok(alone(&wanted));
+    }
+    Ok(told(node.begin_anew().await.map(drop)))
+}
+
+/// `/manage/removePeer`, with `{"ip":"dataCenter"}`: the nodes at these addresses run meta no more.
+pub(in crate::admin) async fn remove_peers(
+    node: &dyn Node,
+    asked: &Asked,
+) -> Result<Response, Problem> {
+    let body = &asked.request.body;
+    let named = match body.is_empty() {
+        true => json!({}),
+        false => json_body(asked.headers(), body)?,
+    };
+    let named = serde_json::from_value::<BTreeMap<String, String>>(named);
+    let named = named.map_err(|error| Problem::Body {
+        why: format!("must be {{\"ip\":\"dataCenter\"}}: {error}"),
+    })?;
+    if named.is_empty() {
+        return Ok(reply::refused("Input node map is empty!"));
+    }
+    let mut failed = 0;
+    for address in named.keys() {
+        let nodes = node.cluster().map(|cluster| cluster.nodes);
+        let nodes = nodes.unwrap_or_default();
+        let meant = nodes.iter().find(|it| it.roles.meta && host(it) == address);
+        let removed = match meant {
+            Some(meant) => node.change_meta(meant.id, false).await.is_ok(),
+            None => false,
+        };
+        failed += usize::from(!removed);
+    }
+    Ok(match failed {
+        0 => reply::success(),
+        // To the letter.
+        _ => reply::refused(&format!(
+            "Nod remove all peer node,there are {failed} exception!"
+        )),
+    })
+}
+
+/// The addresses of a form; or what 5.4.2 answers where there is none.
+fn listed(asked: &Asked) -> Result<Result<Vec<String>, Response>, Problem> {
+    let body = &asked.request.body;
+    let params = match body.is_empty() {
+        true => Params::default(),
+        false => Params::of_form(asked.headers(), body)?,
+    };
+    let given = params.given("ipAddressList");
+    let addresses = given.unwrap_or_default().split(',').map(str::trim);
+    let addresses: Vec<_> = addresses
+        .filter(|address| !address.is_empty())
+        .map(str::to_owned)
+        .collect();
+    Ok(match addresses.is_empty() {
+        true => Err(reply::refused(&format!(
+            "Empty ipAddressList from input: {}",
+            given.unwrap_or("null")
+        ))),
+        false => Ok(addresses),
+    })
+}
+
+fn alone(wanted: &[String]) -> Response {
+    match wanted {
+        [_] => reply::success(),
+        _ => reply::refused("this node is not part of a cluster; start all nodes with --meta"),
+    }
+}
+
+fn told(outcome: Result<(), String>) -> Response {
+    match outcome {
+        Ok(()) => reply::success(),
+        Err(why) => reply::refused(&why),
+    }
+}
+
+/// Its address without the port, as operators of 5.4.2 name it.
+fn host(listed: &Listed) -> &str {
+    let links = &*listed.advertised.links;
+    let host = links.rsplit_once(':').map_or(links, |(host, _)| host);
+    host.trim_matches(['[', ']'])
+}

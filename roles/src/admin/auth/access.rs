@@ -1,0 +1,645 @@
+//! Who may change something over HTTP, and under which names this node answers.
+//!
+//! As long as there is no token, this host may; once there is one, everybody needs it, because behind a sidecar, a port-forward
+//! or a proxy everybody comes from this host. What a browser sends is never an operator's word without the token: a web page can
+//! have it sent, under a name of its own too, which it then lets point here.
+
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use hyper::HeaderMap;
+use hyper::header::{
+    AUTHORIZATION, FORWARDED, HOST, HeaderName, HeaderValue, ORIGIN, REFERER, USER_AGENT,
+};
+use rollcall_core::auth::{Key, Power};
+use rollcall_core::cluster::link::Secret;
+use rollcall_core::meta::MetaState;
+use rollcall_io::http::{RequestHead, Urgency};
+use rollcall_io::tls::Shown;
+
+use crate::admin::reply::Problem;
+use crate::admin::routes::Route;
+use crate::config::{Config, MaskedString};
+
+/// The rules for requests.
+#[derive(Clone)]
+pub struct Access {
+    /// The bearer token; without one only the host itself may change things.
+    pub token: Option<MaskedString>,
+    /// Whether everybody may, without a token.
+    pub is_open: bool,
+    /// Whether who connects from this host may, without a token.
+    pub trust_loopback: bool,
+    /// Addresses of this host beside loopback. Nobody else can connect from one: the kernel drops what pretends to.
+    pub own: Vec<IpAddr>,
+    /// Names of this node in requests, in lower case; addresses and `localhost` are known anyway.
+    pub host_names: Vec<String>,
+    /// Whether programs other than browsers may use any host name, as `allow_unauthenticated_admin = true` promises.
+    pub accepts_any_host_name: bool,
+    /// From which the secrets of access keys are reckoned.
+    pub root: Option<Secret>,
+    /// Whether nobody sees more than clients need without a right, also while there is no key.
+    pub demands_keys: bool,
+    /// Whether clients from elsewhere are served at the port where they find servers, though nobody proves who it is.
+    pub takes_clients: bool,
+}
+
+impl Default for Access {
+    fn default() -> Self {
+        Self {
+            token: None,
+            is_open: false,
+            trust_loopback: true,
+            own: Vec::new(),
+            host_names: Vec::new(),
+            accepts_any_host_name: false,
+            root: None,
+            demands_keys: false,
+            takes_clients: true,
+        }
+    }
+}
+
+/// By what a request was let pass, and how far that reaches.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::admin) struct Right {
+    by: By,
+    pub(in crate::admin) power: Power,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum By {
+    /// Everybody may ask this.
+    Nothing,
+    /// It has the token.
+    Token,
+    /// It has the secret of this key.
+    Key(Box<str>),
+    /// It has the certificate of this name.
+    Certificate(Box<str>),
+    /// It comes from this host, which is trusted.
+    Loopback,
+    /// Everybody may do everything.
+    Anybody,
+}
+
+impl By {
+    fn with(self, power: Power) -> Right {
+        Right { by: self, power }
+    }
+}
+
+impl fmt::Display for Right {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.by {
+            By::Nothing => f.write_str("none"),
+            By::Token => f.write_str("token"),
+            By::Key(name) => write!(f, "key {name}"),
+            By::Certificate(name) => write!(f, "certificate {name}"),
+            By::Loopback => f.write_str("loopback"),
+            By::Anybody => f.write_str("anybody"),
+        }
+    }
+}
+
+/// What somebody shows to be let in.
+enum Proof {
+    Right(Right),
+    Wrong,
+    Nothing,
+}
+
+/// The role of those whose certificates let them give orders.
+const OPERATOR: &str = "operator";
+
+impl Access {
+    /// The rules that an operator configured.
+    pub fn of(config: &Config) -> Self {
+        let admin = &config.admin;
+        let listened = [config.session.http, config.meta.http, config.data.http];
+        let advertised = config.node.advertise.iter();
+        let advertised = advertised.map(|advertise| advertise.host().to_ascii_lowercase());
+        Self {
+            token: admin.token.clone(),
+            is_open: config.open_admin_setting().is_some(),
+            trust_loopback: admin.trust_loopback,
+            own: listened.map(|it| it.first().ip().to_canonical()).to_vec(),
+            host_names: advertised.chain(admin.host_names.clone()).collect(),
+            accepts_any_host_name: admin.allow_unauthenticated_admin == Some(true),
+            root: None,
+            demands_keys: config.access.demands_keys(),
+            takes_clients: config.takes_clients_by_http(),
+        }
+    }
+
+    /// Lets a client pass to where it is judged by its key, or says why it may not come.
+    pub(in crate::admin) fn check_client(
+        &self,
+        head: &RequestHead,
+        peer: SocketAddr,
+        operators: &MetaState,
+    ) -> Result<(), Problem> {
+        if is_of_a_browser(&head.headers) {
+            self.check_host(head)?;
+        }
+        let is_known = self.takes_clients || Key::is_any(operators);
+        match is_known || self.is_of_this_host(&head.headers, peer) {
+            true => Ok(()),
+            false => Err(Problem::Forbidden {
+                why: "clients on other hosts are not allowed: create an access key (`rollcall access add-key`), or add \"nacos\" to [access] open",
+            }),
+        }
+    }
+
+    /// Lets a request pass or says what it lacks.
+    pub(in crate::admin) fn check(
+        &self,
+        route: &Route,
+        head: &RequestHead,
+        peer: SocketAddr,
+        operators: &MetaState,
+    ) -> Result<Right, Problem> {
+        let proof = self.proof(head, operators);
+        // Clients, probes and scrapers come by whatever name leads here, and what they learn is no secret.
+        if !matches!(proof, Proof::Right(_)) && route.urgency != Urgency::Vital {
+            self.check_host(head)?;
+        }
+        // Where clients need a key to see a list, nobody reads it here without one.
+        let needs_key = self.demands_keys || Key::is_any(operators);
+        let free = match needs_key {
+            true => Power::Nothing,
+            false => Power::Read,
+        };
+        let needs = route.needs();
+        match self.right(proof, &head.headers, peer) {
+            Ok(right) if right.power >= needs => Ok(right),
+            _ if needs <= free => Ok(By::Nothing.with(Power::Nothing)),
+            Ok(_) => Err(lacking(needs)),
+            Err(problem) => Err(problem),
+        }
+    }
+
+    fn proof(&self, head: &RequestHead, operators: &MetaState) -> Proof {
+        let by_certificate = || {
+            // A browser shows it by itself, whatever page has it ask.
+            let shown = head.extensions.get::<Arc<Shown>>();
+            let shown = shown.filter(|_| !is_of_a_browser(&head.headers))?;
+            let power = match &*shown.role {
+                OPERATOR => Power::Administer,
+                _ => Key::find(operators, &shown.name)?.power(),
+            };
+            let by = By::Certificate(shown.name.clone());
+            (power > Power::Nothing).then(|| Proof::Right(by.with(power)))
+        };
+        let Some(given) = bearer(&head.headers) else {
+            return by_certificate().unwrap_or(Proof::Nothing);
+        };
+        let is_token = |token: &MaskedString| token.matches(given);
+        if self.token.as_ref().is_some_and(is_token) {
+            return Proof::Right(By::Token.with(Power::Administer));
+        }
+        self.key(given, operators)
+            .map_or(Proof::Wrong, Proof::Right)
+    }
+
+    /// What the key may do that is shown as `name:secret`.
+    fn key(&self, given: &str, operators: &MetaState) -> Option<Right> {
+        let (name, secret) = given.split_once(':')?;
+        let key = Key::find(operators, name)?;
+        let known = MaskedString::new(key.secret(self.root.as_ref()?, name));
+        let right = || By::Key(name.into()).with(key.power());
+        known.matches(secret).then(right)
+    }
+
+    fn right(&self, proof: Proof, headers: &HeaderMap, peer: SocketAddr) -> Result<Right, Problem> {
+        match proof {
+            Proof::Right(right) => return Ok(right),
+            Proof::Wrong => {
+                return Err(Problem::Unauthorized {
+                    why: "invalid bearer token: send the admin token, or an access key as NAME:SECRET",
+                });
+            }
+            Proof::Nothing => (),
+        }
+        if is_of_a_browser(headers) {
+            return Err(Problem::Forbidden {
+                why: "browser requests need a bearer token for this operation",
+            });
+        }
+        if self.is_open {
+            return Ok(By::Anybody.with(Power::Administer));
+        }
+        let is_of_this_host = self.is_of_this_host(headers, peer);
+        if self.trust_loopback && is_of_this_host {
+            return Ok(By::Loopback.with(Power::Administer));
+        }
+        Err(self.lacking(is_of_this_host))
+    }
+
+    /// A proxy on this host is not the one who asks.
+    fn is_of_this_host(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
+        let is_forwarded = [FORWARDED, FORWARDED_FOR, REAL_IP]
+            .iter()
+            .any(|name| headers.contains_key(name));
+        let peer = peer.ip().to_canonical();
+        (peer.is_loopback() || self.own.contains(&peer)) && !is_forwarded
+    }
+
+    fn lacking(&self, is_of_this_host: bool) -> Problem {
+        match (&self.token, is_of_this_host) {
+            (Some(_), true) => Problem::Unauthorized {
+                why: "authentication required: send a bearer token; local requests need one too unless [admin] trust_loopback = true",
+            },
+            (Some(_), false) => Problem::Unauthorized {
+                why: "authentication required: send a bearer token",
+            },
+            (None, true) => Problem::Forbidden {
+                why: "local admin requests are disabled: set [admin] token or [admin] trust_loopback = true on the node",
+            },
+            (None, false) => Problem::Forbidden {
+                why: "remote admin requests need credentials: set [admin] token on the node, or use an operator certificate or an access key created with --may",
+            },
+        }
+    }
+
+    /// A page that lets its own name point to this node is recognised by that name. Who names no host is no browser.
+    fn check_host(&self, head: &RequestHead) -> Result<(), Problem> {
+        if self.accepts_any_host_name && !is_of_a_browser(&head.headers) {
+            return Ok(());
+        }
+        let said = head.headers.get_all(HOST).iter();
+        let said = said.map(|host: &HeaderValue| host.to_str().ok());
+        let mut names = said.chain(head.uri.host().map(Some));
+        match names.all(|name| name.is_some_and(|name| self.is_ours(name))) {
+            true => Ok(()),
+            false => Err(Problem::Misdirected {
+                why: "unknown name in the Host header: use the node's IP address, or add the name to [admin] host_names",
+            }),
+        }
+    }
+
+    /// Whether `host`, with or without a port, is a name of this node.
+    fn is_ours(&self, host: &str) -> bool {
+        let name = match host.strip_prefix('[') {
+            Some(bracketed) => bracketed.split(']').next().unwrap_or_default(),
+            None => host.rsplit_once(':').map_or(host, |(name, _)| name),
+        };
+        if host.parse::<IpAddr>().is_ok() || name.parse::<IpAddr>().is_ok() {
+            return true;
+        }
+        let name = name.strip_suffix('.').unwrap_or(name);
+        let known = self.host_names.iter().map(String::as_str);
+        known
+            .chain(["localhost"])
+            .any(|known| known.eq_ignore_ascii_case(name))
+    }
+}
+
+/// For somebody whose key or certificate is right and does not reach so far.
+pub(in crate::admin) fn lacking(needs: Power) -> Problem {
+    let why = match needs {
+        Power::Nothing | Power::Read => {
+            "permission denied: this request needs the read permission (`rollcall access add-key NAME --may read`)"
+        }
+        Power::Operate => {
+            "permission denied: this request needs the operate permission (`rollcall access add-key NAME --may operate`)"
+        }
+        Power::Administer => {
+            "permission denied: this request needs the administer permission (`rollcall access add-key NAME --may administer`)"
+        }
+    };
+    Problem::Forbidden { why }
+}
+
+impl fmt::Debug for Access {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Access")
+            .field("has_token", &self.token.is_some())
+            .field("is_open", &self.is_open)
+            .field("trust_loopback", &self.trust_loopback)
+            .field("host_names", &self.host_names)
+            .finish()
+    }
+}
+
+pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
+    let (scheme, token) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+}
+
+const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
+
+/// Whether a browser made the request, be it for a page or for a person: each of them says so in one of these ways.
+pub(crate) fn is_of_a_browser(headers: &HeaderMap) -> bool {
+    let is_mozilla = |agent: &HeaderValue| agent.as_bytes().starts_with(b"Mozilla/");
+    headers.contains_key(ORIGIN)
+        || headers.contains_key(REFERER)
+        || headers
+            .keys()
+            .any(|name| name.as_str().starts_with("sec-fetch-"))
+        || headers.get_all(USER_AGENT).iter().any(is_mozilla)
+}
+
+#[cfg(test)]
+mod tests {
+    use hyper::Method;
+    use rollcall_core::meta::MetaCommand;
+
+    use super::*;
+    use crate::admin::{Role, routes};
+
+    const FAR: &str = "10.0.0.9:5000";
+    const NEAR: &str = "127.0.0.1:5000";
+    const TOKEN: (&str, &str) = ("authorization", "Bearer s3cret");
+
+    /// The status with which a request is turned away.
+    fn asked(
+        access: &Access,
+        path: &str,
+        peer: &str,
+        headers: &[(&'static str, &'static str)],
+    ) -> Option<u16> {
+        let mut request = hyper::Request::get(path);
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        let head = request.body(()).expect("a request").into_parts().0;
+        let found = routes::find(Role::Meta, &Method::GET, head.uri.path()).expect("a path");
+        let checked = access.check(
+            found.route,
+            &head,
+            peer.parse().expect("an address"),
+            &MetaState::default(),
+        );
+        checked.err().map(|problem| problem.status().as_u16())
+    }
+
+    fn check(access: &Access, peer: &str, headers: &[(&'static str, &'static str)]) -> Option<u16> {
+        asked(access, "/stopPushDataSwitch/open", peer, headers)
+    }
+
+    fn with_token() -> Access {
+        Access {
+            token: Some(MaskedString::new("s3cret".to_owned())),
+            trust_loopback: false,
+            ..Access::default()
+        }
+    }
+
+    #[test]
+    fn without_a_token_only_the_host_itself_may_change_things() {
+        let access = Access::default();
+
+        assert_eq!(check(&access, NEAR, &[]), None);
+        assert_eq!(check(&access, "[::1]:5000", &[]), None);
+        assert_eq!(check(&access, "[::ffff:127.0.0.1]:5000", &[]), None);
+        assert_eq!(check(&access, FAR, &[]), Some(403));
+        assert_eq!(check(&access, FAR, &[TOKEN]), Some(401));
+    }
+
+    #[test]
+    fn a_node_at_one_address_knows_its_own_host_by_that() {
+        let said = [
+            ("ROLLCALL__NODE__BIND", "10.0.0.1"),
+            ("ROLLCALL__ACCESS__OPEN", "bolt,nacos"),
+        ];
+        let said = said.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let config = Config::load(None, said, []).expect("an address");
+        let access = Access::of(&config);
+
+        assert_eq!(check(&access, "10.0.0.1:5000", &[]), None);
+        assert_eq!(check(&access, FAR, &[]), Some(403));
+    }
+
+    #[test]
+    fn a_token_has_to_be_shown_by_everybody() {
+        let access = with_token();
+
+        for peer in [FAR, NEAR] {
+            assert_eq!(check(&access, peer, &[]), Some(401));
+            assert_eq!(check(&access, peer, &[TOKEN]), None);
+            let spaced = ("authorization", "bearer  s3cret");
+            assert_eq!(check(&access, peer, &[spaced]), None);
+        }
+        for wrong in [
+            "Bearer s3cre",
+            "Bearer s3crett",
+            "Bearer s3creT",
+            "Basic s3cret",
+            "Bearer ",
+            "s3cret",
+        ] {
+            let wrong = ("authorization", wrong);
+            assert_eq!(check(&access, FAR, &[wrong]), Some(401), "{wrong:?}");
+        }
+    }
+
+    #[test]
+    fn an_operator_can_trust_loopback_beside_the_token() {
+        let access = Access {
+            trust_loopback: true,
+            ..with_token()
+        };
+
+        assert_eq!(check(&access, NEAR, &[]), None);
+        assert_eq!(check(&access, FAR, &[]), Some(401));
+        let guess = ("authorization", "Bearer guess");
+        assert_eq!(check(&access, NEAR, &[guess]), Some(401));
+        let forwarded = ("x-forwarded-for", "10.0.0.9");
+        assert_eq!(check(&access, NEAR, &[forwarded]), Some(401));
+        let nobody = Access {
+            trust_loopback: false,
+            ..Access::default()
+        };
+        assert_eq!(check(&nobody, NEAR, &[]), Some(403));
+    }
+
+    #[test]
+    fn what_passed_through_a_proxy_of_this_host_is_not_its_own() {
+        let forwarded = ("forwarded", "for=10.0.0.9");
+
+        assert_eq!(check(&Access::default(), NEAR, &[forwarded]), Some(403));
+    }
+
+    #[test]
+    fn a_browser_may_change_nothing_without_the_token() {
+        let open = Access {
+            is_open: true,
+            ..Access::default()
+        };
+        let signs = [
+            ("origin", "https://example.org"),
+            ("origin", "http://127.0.0.1:9615"),
+            ("referer", "http://127.0.0.1:9615/"),
+            ("sec-fetch-site", "same-origin"),
+            ("sec-fetch-mode", "navigate"),
+            ("user-agent", "Mozilla/5.0 (X11; Linux x86_64)"),
+        ];
+
+        for sign in signs {
+            assert_eq!(check(&Access::default(), NEAR, &[sign]), Some(403));
+            assert_eq!(check(&open, FAR, &[sign]), Some(403), "{sign:?}");
+            assert_eq!(check(&with_token(), NEAR, &[sign, TOKEN]), None);
+            let question = asked(&Access::default(), "/digest/pushSwitch", FAR, &[sign]);
+            assert_eq!(question, None);
+        }
+        assert_eq!(check(&open, FAR, &[("user-agent", "curl/8.5.0")]), None);
+    }
+
+    #[test]
+    fn a_name_that_is_not_ours_is_another_site_pointed_here() {
+        let access = Access {
+            host_names: vec!["registry.example".into()],
+            ..Access::default()
+        };
+        let host = |name| [("host", name)];
+
+        for ours in [
+            "127.0.0.1:9615",
+            "10.0.0.1",
+            "[::1]:9615",
+            "[fd00::1]",
+            "localhost:9615",
+            "LOCALHOST",
+            "Registry.Example.:9615",
+        ] {
+            assert_eq!(check(&access, NEAR, &host(ours)), None, "{ours}");
+        }
+        for theirs in [
+            "evil.example:9615",
+            "127.0.0.1.evil.example",
+            "localhost.evil.example",
+            "",
+        ] {
+            let changed = check(&access, NEAR, &host(theirs));
+            let questioned = asked(&access, "/digest/pushSwitch", NEAR, &host(theirs));
+            assert_eq!((changed, questioned), (Some(421), Some(421)), "{theirs}");
+        }
+        let proxied = "http://evil.example/digest/pushSwitch";
+        assert_eq!(asked(&access, proxied, NEAR, &host("localhost")), Some(421));
+    }
+
+    #[test]
+    fn probes_and_whoever_has_the_token_come_by_any_name() {
+        let other = ("host", "rollcall-0.registry.svc");
+
+        assert_eq!(asked(&with_token(), "/livez", FAR, &[other]), None);
+        assert_eq!(check(&with_token(), FAR, &[other, TOKEN]), None);
+    }
+
+    #[test]
+    fn an_operator_can_open_the_door() {
+        let access = Access {
+            is_open: true,
+            ..Access::default()
+        };
+
+        assert_eq!(check(&access, FAR, &[]), None);
+    }
+
+    fn configured(key: &str, value: &str) -> Access {
+        let variable = (format!("ROLLCALL__{key}"), value.to_owned());
+        Access::of(&Config::load(None, [variable], []).expect("a valid setting"))
+    }
+
+    #[test]
+    fn an_implied_open_bolt_port_allows_no_remote_admin_change() {
+        let access = configured("SESSION__LISTEN", "0.0.0.0:9600");
+
+        assert_eq!(check(&access, FAR, &[]), Some(403));
+        assert_eq!(asked(&access, "/digest/pushSwitch", FAR, &[]), None);
+    }
+
+    #[test]
+    fn allow_unauthenticated_admin_admits_remote_programs_but_no_browser() {
+        let key = "ADMIN__ALLOW_UNAUTHENTICATED_ADMIN";
+        let (allowed, denied) = (configured(key, "true"), configured(key, "false"));
+        let (name, page) = (("host", "registry.example"), ("origin", "http://a.example"));
+
+        assert_eq!(check(&allowed, FAR, &[]), None);
+        assert_eq!(check(&allowed, FAR, &[name]), None);
+        assert_eq!(check(&allowed, FAR, &[page]), Some(403));
+        assert_eq!(check(&allowed, FAR, &[name, page]), Some(421));
+        assert!(!allowed.demands_keys);
+        assert_eq!(check(&denied, FAR, &[]), Some(403));
+        assert_eq!(check(&denied, NEAR, &[name]), Some(421));
+    }
+
+    /// Every route there is, asked by everybody there can be: whoever adds one finds it here.
+    #[test]
+    fn with_keys_every_route_is_open_to_whoever_has_its_power_and_to_nobody_else() {
+        let root = Secret::new(b"what only the nodes know").expect("long enough");
+        let mut operators = MetaState::default();
+        let keys = Power::ALL.map(|power| {
+            let (name, key) = (power.as_str(), Key::new(Vec::new(), Vec::new(), power, 1));
+            let secret = format!("Bearer {name}:{}", key.secret(&root, name));
+            let put = MetaCommand::Put {
+                data_info_id: Key::id(name),
+                version: 1,
+                value: key.value(),
+            };
+            operators.apply(put).expect("there is room");
+            (power, name, secret)
+        });
+        let access = Access {
+            root: Some(root),
+            trust_loopback: false,
+            ..Access::default()
+        };
+        let ask = |route: &Route, headers: &[(&str, &str)], (name, role): (&str, &str)| {
+            let mut request = hyper::Request::builder()
+                .method(route.method.clone())
+                .uri(route.path.replace(['{', '}'], ""));
+            for (name, value) in headers {
+                request = request.header(*name, *value);
+            }
+            let shown = Shown {
+                name: name.into(),
+                role: role.into(),
+            };
+            let request = request.extension(Arc::new(shown));
+            let head = request.body(()).expect("a request").into_parts().0;
+            let peer = FAR.parse().expect("an address");
+            access.check(route, &head, peer, &operators).is_ok()
+        };
+        let mut open_to = [0; Power::ALL.len()];
+        let routes = [Role::Session, Role::Meta, Role::Data].map(routes::all);
+        for route in routes.concat() {
+            let (path, needs) = (route.path, route.needs());
+            let is_open = needs == Power::Nothing;
+            assert_eq!(is_open, route.urgency == Urgency::Vital, "{path}");
+            assert!(!route.changes() || needs >= Power::Operate, "{path}");
+            let nobody = ("somebody", "client");
+            for (number, (power, name, secret)) in keys.iter().enumerate() {
+                let may = *power >= needs;
+                open_to[number] += usize::from(may);
+                let shown = ("authorization", &**secret);
+                let by_page = [("origin", "https://example.org")];
+                assert_eq!(ask(route, &[shown], nobody), may, "{path} {name}");
+                assert_eq!(ask(route, &[], (name, "client")), may, "{path} {name}");
+                assert_eq!(ask(route, &by_page, (name, "client")), is_open, "{path}");
+            }
+            for headers in [
+                &[][..],
+                &[("authorization", "Bearer administer:")],
+                &[("authorization", "Bearer administer")],
+                &[("x-forwarded-for", "127.0.0.1")],
+                &[("host", "evil.example")],
+            ] {
+                assert_eq!(ask(route, headers, nobody), is_open, "{path} {headers:?}");
+            }
+            assert!(ask(route, &[], ("somebody", "operator")), "{path}");
+        }
+        assert!(
+            open_to.is_sorted_by(|less, more| less < more),
+            "{open_to:?}"
+        );
+    }
+
+    #[test]
+    fn a_token_does_not_show_in_logs() {
+        assert!(!format!("{:?}", with_token()).contains("s3cret"));
+    }
+}

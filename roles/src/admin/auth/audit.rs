@@ -1,0 +1,234 @@
+//! What operators did, and what somebody wanted to do and was not allowed: a line each in the log.
+//!
+//! Values that are stored are not shown; they may be secrets. Strangers can cause refusals, so of each kind only so many lines are
+//! written.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use rollcall_io::http::{RequestHead, Response};
+use rollcall_io::seldom::Seldom;
+use serde_json::Value;
+
+use super::access::Right;
+use crate::admin::console::Changed;
+use crate::admin::params::Params;
+use crate::admin::reply::{Came, Problem};
+use crate::admin::{Asked, Role};
+
+/// Lines about one kind of refusal ...
+const REFUSALS_TOLD: u32 = 30;
+/// ... in so much time.
+const REFUSALS_TOLD_IN: Duration = Duration::from_secs(60);
+/// Longest text of parameters in a line.
+const ASKED_BYTES_MAX: usize = 1 << 10;
+
+/// The lines about requests that were not let pass.
+#[derive(Default)]
+pub(in crate::admin) struct Audit {
+    refusals: RefCell<BTreeMap<&'static str, Seldom>>,
+}
+
+impl Audit {
+    /// Tells that a request was turned away at the door, if it wanted to change something or came under a false name.
+    pub(in crate::admin) fn refused(
+        &self,
+        role: Role,
+        head: &RequestHead,
+        peer: SocketAddr,
+        problem: &Problem,
+    ) {
+        let (method, path, status) = (&head.method, head.uri.path(), problem.status().as_u16());
+        let (Problem::Unauthorized { why }
+        | Problem::Forbidden { why }
+        | Problem::Misdirected { why }) = problem
+        else {
+            tracing::debug!(target: "rollcall::admin::audit", role = role.as_str(), %method, path, %peer, %problem, "HTTP request failed");
+            return;
+        };
+        let mut refusals = self.refusals.borrow_mut();
+        let seldom = refusals
+            .entry(why)
+            .or_insert_with(|| Seldom::new(REFUSALS_TOLD, REFUSALS_TOLD_IN));
+        if let Some(unsaid) = seldom.pass() {
+            let asked = shortened(of_pairs(&Params::of_query(head.uri.query())));
+            tracing::warn!(target: "rollcall::admin::audit", role = role.as_str(), %method, path, asked, %peer, status, why, unsaid, "HTTP request refused");
+        }
+    }
+}
+
+/// An operator's change on its way.
+pub(in crate::admin) struct Entry {
+    role: Role,
+    right: Right,
+    path: String,
+    asked: String,
+    peer: SocketAddr,
+    is_told: bool,
+}
+
+/// Whoever asked has left, or was cut, before it was known what came of it.
+impl Drop for Entry {
+    fn drop(&mut self) {
+        if !self.is_told {
+            let (role, right) = (self.role.as_str(), &self.right);
+            let Self {
+                path, asked, peer, ..
+            } = self;
+            tracing::warn!(target: "rollcall::admin::audit", role, path, asked, %peer, %right, "admin change with unknown outcome: the client disconnected");
+        }
+    }
+}
+
+impl Entry {
+    pub(in crate::admin) fn of(role: Role, right: Right, asked: &Asked) -> Self {
+        Self {
+            role,
+            right,
+            path: asked.request.head.uri.path().to_owned(),
+            asked: shortened(what_is_asked(asked)),
+            peer: asked.request.peer,
+            is_told: false,
+        }
+    }
+
+    /// Tells what it came to, at this time.
+    pub(in crate::admin) fn tell(
+        mut self,
+        outcome: &Result<Response, Problem>,
+        at_ms: u64,
+    ) -> Changed {
+        self.is_told = true;
+        let came = match outcome {
+            Ok(response) => response.extensions().get::<Came>().cloned(),
+            Err(problem) => Some(Came::Refused(problem.to_string())),
+        };
+        let Self {
+            role,
+            right,
+            path,
+            asked,
+            peer,
+            ..
+        } = &self;
+        let changed = Changed {
+            at_ms,
+            path: path.clone(),
+            asked: asked.clone(),
+            by: format!("{right} from {}", peer.ip()),
+            refused: match &came {
+                Some(Came::Refused(why)) => Some(why.clone()),
+                _ => None,
+            },
+        };
+        let role = role.as_str();
+        match came {
+            Some(Came::Refused(why)) => {
+                tracing::warn!(target: "rollcall::admin::audit", role, path, asked, %peer, %right, applied = false, why, "admin change");
+            }
+            Some(Came::Met(met)) => {
+                tracing::info!(target: "rollcall::admin::audit", role, path, asked, %peer, %right, applied = true, met, "admin change");
+            }
+            None => {
+                tracing::info!(target: "rollcall::admin::audit", role, path, asked, %peer, %right, applied = true, "admin change");
+            }
+        }
+        changed
+    }
+}
+
+/// The parameters of a request as an operator would recognise them.
+fn what_is_asked(asked: &Asked) -> String {
+    let texts = [of_pairs(&asked.params), of_body(&asked.request.body)];
+    let texts = texts.into_iter().filter(|text| !text.is_empty());
+    texts.collect::<Vec<_>>().join(" ")
+}
+
+fn of_body(body: &[u8]) -> String {
+    if let Ok(mut value) = serde_json::from_slice::<Value>(body) {
+        mask(&mut value);
+        return value.to_string();
+    }
+    match std::str::from_utf8(body) {
+        // What a broken object holds cannot be told apart, so none of it is shown.
+        Ok(form) if !form.trim_start().starts_with(['{', '[']) => {
+            of_pairs(&Params::of_query(Some(form)))
+        }
+        _ => format!("unparsable body of {} bytes", body.len()),
+    }
+}
+
+/// The field of a request that holds what is stored.
+const STORED: &str = "data";
+
+/// Hides stored values at any depth: a backup nests them in a list. The parser bounds the depth.
+fn mask(value: &mut Value) {
+    match value {
+        Value::Object(fields) => {
+            if let Some(stored) = fields.get_mut(STORED) {
+                *stored = "***".into();
+            }
+            fields.values_mut().for_each(mask);
+        }
+        Value::Array(values) => values.iter_mut().for_each(mask),
+        _ => (),
+    }
+}
+
+fn of_pairs(params: &Params) -> String {
+    let pairs = params.pairs().map(|(name, value)| match name == STORED {
+        true => format!("{name}=***"),
+        // Nobody writes lines of their own into the log.
+        false => format!("{}={}", name.escape_debug(), value.escape_debug()),
+    });
+    pairs.collect::<Vec<_>>().join("&")
+}
+
+fn shortened(mut text: String) -> String {
+    if text.len() > ASKED_BYTES_MAX {
+        let end = text.floor_char_boundary(ASKED_BYTES_MAX);
+        let more = text.len() - end;
+        text.truncate(end);
+        text.push_str(&format!("… and {more} more bytes"));
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parameters_are_shown_and_stored_values_are_not() {
+        let put = br#"{"dataId":"a","version":1,"data":"s3cret"}"#;
+
+        assert_eq!(of_body(put), r#"{"dataId":"a","version":1,"data":"***"}"#);
+        assert_eq!(of_body(b"ips=10.0.0.7;10.0.0.8"), "ips=10.0.0.7;10.0.0.8");
+        assert_eq!(of_body(b"ips=10.0.0.7&app=pay"), "ips=10.0.0.7&app=pay");
+        assert_eq!(of_body(b"data=s3cret&x=1"), "data=***&x=1");
+        assert_eq!(of_body(b""), "");
+        let backup = br#"{"values":[{"dataId":"a","data":"s3cret"}]}"#;
+        assert_eq!(
+            of_body(backup),
+            r#"{"values":[{"dataId":"a","data":"***"}]}"#
+        );
+        for broken in [
+            &put[..put.len() - 1],
+            b"[\"data\", \"s3cret",
+            b"\xff s3cret",
+        ] {
+            assert!(!of_body(broken).contains("s3cret"));
+        }
+    }
+
+    #[test]
+    fn nobody_writes_lines_of_the_log_or_fills_it() {
+        let forged = of_body(b"ips=1%0a2026-01-01 INFO forged");
+        let long = shortened("x".repeat(1 << 20));
+
+        assert!(!forged.contains('\n'), "{forged}");
+        assert!(long.len() < ASKED_BYTES_MAX + 50, "{}", long.len());
+    }
+}

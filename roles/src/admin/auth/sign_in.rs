@@ -1,0 +1,339 @@
+//! Signing in with a browser, which cannot show a secret with a link: it gets a ticket in a cookie, which stands for the secret.
+//!
+//! ```text
+//! secret in a form ──► right? ──► ticket: whose, until when, and a proof of both that only nodes can make
+//! request with it  ──► as if the secret had been shown: what it may is decided where it always is
+//! ```
+//!
+//! So a ticket holds on all nodes of a cluster, ends with the secret that it stands for, and tells nobody what that is.
+
+use std::time::{Duration, Instant};
+
+use hyper::header::{AUTHORIZATION, COOKIE, HOST, HeaderValue, ORIGIN, SET_COOKIE};
+use hyper::{HeaderMap, Method};
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use rollcall_core::auth::{Key, Power};
+use rollcall_core::cluster::link::Secret;
+use rollcall_core::meta::MetaState;
+use rollcall_io::host::random_bytes;
+use rollcall_io::http::{RequestHead, Response};
+
+use super::access::{Access, bearer};
+use crate::admin::console::{self, Visit, Visitor};
+use crate::admin::params::Params;
+use crate::admin::reply::Problem;
+use crate::admin::{Admin, Asked, Role, routes};
+use crate::config::MaskedString;
+
+/// Of the cookie. Browsers send it to this host alone, whatever its ports.
+const NAME: &str = "rollcall";
+/// Where it counts, which is also where browsers send it.
+const PATH: &str = "/console";
+/// A working day.
+const HOLDS: Duration = Duration::from_secs(12 * 60 * 60);
+/// What a proof is reckoned for.
+const PURPOSE: &str = "rollcall console";
+/// Whose ticket it is that stands for `[admin] token`: no key has this name.
+const OF_TOKEN: &str = "";
+
+const WRONG: &str = "invalid token or access key";
+
+/// Makes tickets, and knows them again.
+pub(in crate::admin) struct Tickets {
+    root: Secret,
+}
+
+impl Tickets {
+    /// Where nodes have no secret in common, each knows its own tickets only, until it ends.
+    pub(in crate::admin) fn new(access: &Access) -> Self {
+        let drawn = || {
+            let text = random_bytes::<32>().map(|byte| format!("{byte:02x}"));
+            Secret::new(text.concat().as_bytes()).expect("as long as secrets may be")
+        };
+        Self {
+            root: access.root.clone().unwrap_or_else(drawn),
+        }
+    }
+
+    /// The cookie for whoever has shown this; nothing if it is no secret of ours.
+    pub(in crate::admin) fn issue(
+        &self,
+        shown: &str,
+        (access, operators): (&Access, &MetaState),
+        (now_ms, is_sealed): (u64, bool),
+    ) -> Option<HeaderValue> {
+        let whose = match shown.split_once(':') {
+            _ if is_same(access.token.as_ref(), shown) => OF_TOKEN,
+            Some((name, _)) if is_same(secret(name, access, operators).as_ref(), shown) => name,
+            _ => return None,
+        };
+        let ends_ms = now_ms + u64::try_from(HOLDS.as_millis()).expect("half a day");
+        let proof = self.proof(shown, ends_ms);
+        let whose = utf8_percent_encode(whose, NON_ALPHANUMERIC);
+        let secure = if is_sealed { "; Secure" } else { "" };
+        let age = HOLDS.as_secs();
+        let text = format!(
+            "{NAME}={ends_ms}.{proof}.{whose}; Path={PATH}; Max-Age={age}; HttpOnly; SameSite=Strict{secure}"
+        );
+        HeaderValue::from_str(&text).ok()
+    }
+
+    /// The cookie that takes a ticket away.
+    pub(in crate::admin) fn end() -> HeaderValue {
+        HeaderValue::from_static("rollcall=; Path=/console; Max-Age=0; HttpOnly; SameSite=Strict")
+    }
+
+    /// The request with the secret that its ticket stands for; nothing if it has none that holds, or shows a secret itself.
+    pub(in crate::admin) fn redeem(
+        &self,
+        head: &RequestHead,
+        (access, operators): (&Access, &MetaState),
+        now_ms: u64,
+    ) -> Option<RequestHead> {
+        let path = head.uri.path();
+        let is_asked_here = path.strip_prefix(PATH)?;
+        let may_count = is_asked_here.is_empty() || is_asked_here.starts_with('/');
+        if !may_count || bearer(&head.headers).is_some() || !is_of_our_page(head) {
+            return None;
+        }
+        let shown = tickets(&head.headers).find_map(|ticket| {
+            let (ends_ms, rest) = ticket.split_once('.')?;
+            let (proof, whose) = rest.split_once('.')?;
+            let ends_ms = ends_ms.parse().ok().filter(|ends_ms| *ends_ms > now_ms)?;
+            let whose = percent_decode_str(whose).decode_utf8().ok()?;
+            let shown = match &*whose {
+                OF_TOKEN => access.token.clone(),
+                name => secret(name, access, operators),
+            }?;
+            let expected = MaskedString::new(self.proof(shown.reveal(), ends_ms));
+            expected.matches(proof).then_some(shown)
+        })?;
+        with_bearer(head, shown.reveal())
+    }
+
+    fn proof(&self, shown: &str, ends_ms: u64) -> String {
+        let parts = [shown.into(), ends_ms.to_le_bytes().to_vec()];
+        let proof = self.root.derive(PURPOSE, &parts);
+        proof.map(|byte| format!("{byte:02x}")).concat()
+    }
+}
+
+impl Admin {
+    /// A request as it would be with the secret that its ticket stands for, if it has one.
+    pub(in crate::admin) fn signed_in(&self, head: &RequestHead) -> Option<RequestHead> {
+        let known = (&self.access, &*self.node.meta());
+        self.tickets.redeem(head, known, self.node.wall_ms())
+    }
+
+    /// Somebody looks at the console: what pages need to know.
+    pub(in crate::admin) fn visit<'a>(&'a self, asked: &'a Asked) -> Visit<'a> {
+        let visitor = Visitor {
+            is_signed_in: self.signed_in(&asked.request.head).is_some(),
+            operates: asked.power >= Power::Operate,
+            can_sign_in: self.access.token.is_some() || Key::is_any(&self.node.meta()),
+        };
+        let address = asked.request.head.uri.path_and_query();
+        Visit {
+            node: &*self.node,
+            params: &asked.params,
+            page: address.map_or("", |address| address.as_str()),
+            chronicle: &self.chronicle,
+            visitor,
+            now_ms: self.node.wall_ms(),
+        }
+    }
+
+    /// `/console/sign-in` with the form fields `secret` and `next`.
+    pub(in crate::admin) fn sign_in(&self, role: Role, asked: &Asked) -> Result<Response, Problem> {
+        let (head, peer) = (&asked.request.head, asked.request.peer);
+        check_page(head)?;
+        let form = Params::of_form(&head.headers, &asked.request.body)?;
+        let again = |problem| {
+            self.audit.refused(role, head, peer, &problem);
+            let visit = Visit {
+                params: &form,
+                ..self.visit(asked)
+            };
+            Ok(console::sign_in_again(&visit, &problem))
+        };
+        let now = Instant::now();
+        if let Some(wait) = self.guesses.borrow().wait(peer.ip(), now) {
+            return again(Problem::TooOften { wait });
+        }
+        let shown = form.value("secret").unwrap_or_default();
+        let given = (self.node.wall_ms(), asked.request.is_sealed);
+        let cookie = self
+            .tickets
+            .issue(shown, (&self.access, &self.node.meta()), given);
+        let Some(cookie) = cookie else {
+            self.guesses.borrow_mut().was_wrong(peer.ip(), shown, now);
+            return again(Problem::Unauthorized { why: WRONG });
+        };
+        if let Err(problem) = self.may_look(role, asked, shown) {
+            return again(problem);
+        }
+        let mut response = console::redirect(form.value("next").unwrap_or_default());
+        response.headers_mut().insert(SET_COOKIE, cookie);
+        Ok(response)
+    }
+
+    /// Whether somebody with this secret is shown more than where to sign in: a key may be only for publishing.
+    fn may_look(&self, role: Role, asked: &Asked, shown: &str) -> Result<(), Problem> {
+        let (head, peer) = (&asked.request.head, asked.request.peer);
+        let wrong = Problem::Unauthorized { why: WRONG };
+        let head = with_bearer(head, shown).ok_or(wrong)?;
+        let overview = routes::find(role, &Method::GET, PATH)?.route;
+        let checked = self.access.check(overview, &head, peer, &self.node.meta());
+        checked.map(drop)
+    }
+}
+
+/// `/console/sign-out`.
+pub(in crate::admin) fn sign_out(asked: &Asked) -> Result<Response, Problem> {
+    check_page(&asked.request.head)?;
+    let mut response = console::redirect("");
+    response.headers_mut().insert(SET_COOKIE, Tickets::end());
+    Ok(response)
+}
+
+fn check_page(head: &RequestHead) -> Result<(), Problem> {
+    match is_of_our_page(head) {
+        true => Ok(()),
+        false => Err(Problem::Forbidden {
+            why: "cross-origin form rejected; submit it from the console of this node",
+        }),
+    }
+}
+
+/// What whoever has the key of this name shows.
+fn secret(name: &str, access: &Access, operators: &MetaState) -> Option<MaskedString> {
+    let key = Key::find(operators, name)?;
+    let secret = key.secret(access.root.as_ref()?, name);
+    Some(MaskedString::new(format!("{name}:{secret}")))
+}
+
+/// The same request, as if it showed this.
+fn with_bearer(head: &RequestHead, shown: &str) -> Option<RequestHead> {
+    let mut head = head.clone();
+    let shown = HeaderValue::from_str(&format!("Bearer {shown}")).ok()?;
+    head.headers.insert(AUTHORIZATION, shown);
+    Some(head)
+}
+
+fn is_same(secret: Option<&MaskedString>, shown: &str) -> bool {
+    secret.is_some_and(|secret| secret.matches(shown))
+}
+
+fn tickets(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+    let cookies = headers.get_all(COOKIE).iter();
+    let cookies = cookies.filter_map(|cookies| cookies.to_str().ok());
+    let pairs = cookies.flat_map(|cookies| cookies.split(';'));
+    pairs.filter_map(|pair| pair.trim().strip_prefix(NAME)?.strip_prefix('='))
+}
+
+/// Whether a request may have been made by a page of this node: what is only read tells another page nothing, but a form of another port of this
+/// host comes with our cookie, too, for both are one site.
+fn is_of_our_page(head: &RequestHead) -> bool {
+    if [Method::GET, Method::HEAD].contains(&head.method) {
+        return true;
+    }
+    let text = |name| head.headers.get(name).and_then(|it| it.to_str().ok());
+    let origin = text(ORIGIN).and_then(|origin| origin.split_once("://"));
+    let host = text(HOST).or(head.uri.authority().map(|it| it.as_str()));
+    origin.is_some_and(|(_, origin)| host == Some(origin))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TOKEN: &str = "correct-horse-battery";
+    const NOW: u64 = 1_795_365_000_000;
+
+    fn access() -> Access {
+        Access {
+            token: Some(MaskedString::new(TOKEN.to_owned())),
+            root: Secret::new(b"what only the nodes know").ok(),
+            ..Access::default()
+        }
+    }
+
+    fn ticket(tickets: &Tickets, access: &Access, shown: &str) -> Option<String> {
+        let cookie = tickets.issue(shown, (access, &MetaState::default()), (NOW, false))?;
+        let cookie = cookie.to_str().expect("text").to_owned();
+        assert!(!cookie.contains(TOKEN) && cookie.contains("HttpOnly; SameSite=Strict"));
+        Some(cookie.split(';').next().expect("a pair").to_owned())
+    }
+
+    fn asked(method: Method, path: &str, headers: &[(&str, &str)]) -> RequestHead {
+        let mut request = hyper::Request::builder().method(method).uri(path);
+        for (name, value) in headers {
+            request = request.header(*name, *value);
+        }
+        request.body(()).expect("a request").into_parts().0
+    }
+
+    #[test]
+    fn a_ticket_stands_for_the_secret_until_it_ends_or_the_secret_does() {
+        let access = access();
+        let tickets = Tickets::new(&access);
+        let cookie = ticket(&tickets, &access, TOKEN).expect("the right secret");
+        let redeem = |cookie: &str, path: &str, access: &Access, now| {
+            let head = asked(Method::GET, path, &[("cookie", cookie)]);
+            let signed = tickets.redeem(&head, (access, &MetaState::default()), now)?;
+            bearer(&signed.headers).map(str::to_owned)
+        };
+
+        assert_eq!(ticket(&tickets, &access, "another"), None);
+        assert_eq!(ticket(&tickets, &access, ":"), None);
+        let among_others = format!("a=b; {cookie}");
+        for path in ["/console", "/console/services"] {
+            let shown = redeem(&among_others, path, &access, NOW);
+            assert_eq!(shown.as_deref(), Some(TOKEN));
+        }
+        let of_another_node = Tickets::new(&access).redeem(
+            &asked(Method::GET, "/console", &[("cookie", &cookie)]),
+            (&access, &MetaState::default()),
+            NOW,
+        );
+        assert!(of_another_node.is_some());
+
+        let changed = Access {
+            token: Some(MaskedString::new("another-horse-battery".to_owned())),
+            ..access.clone()
+        };
+        let late = NOW + 13 * 60 * 60 * 1000;
+        let longer = cookie.replacen("=1", "=2", 1);
+        for (cookie, path, access, now) in [
+            (&*cookie, "/api/operators", &access, NOW),
+            (&*cookie, "/consoles", &access, NOW),
+            (&*cookie, "/console", &changed, NOW),
+            (&*cookie, "/console", &access, late),
+            (&*longer, "/console", &access, NOW),
+            ("rollcall=..", "/console", &access, NOW),
+            ("rollcall=", "/console", &access, NOW),
+        ] {
+            assert_eq!(redeem(cookie, path, access, now), None, "{cookie} {path}");
+        }
+    }
+
+    #[test]
+    fn a_form_counts_only_from_a_page_of_this_very_port() {
+        let access = access();
+        let tickets = Tickets::new(&access);
+        let cookie = ticket(&tickets, &access, TOKEN).expect("the right secret");
+        let counts = |origin: &[(&str, &str)]| {
+            let ours = [("cookie", &*cookie), ("host", "10.0.0.1:9615")];
+            let headers = [&ours[..], origin].concat();
+            let head = asked(Method::POST, "/console/clients/off", &headers);
+            let operators = MetaState::default();
+            tickets.redeem(&head, (&access, &operators), NOW).is_some()
+        };
+
+        assert!(counts(&[("origin", "http://10.0.0.1:9615")]));
+        assert!(!counts(&[]));
+        assert!(!counts(&[("origin", "null")]));
+        assert!(!counts(&[("origin", "http://10.0.0.1:8080")]));
+        assert!(!counts(&[("origin", "https://example.org")]));
+    }
+}

@@ -1,0 +1,154 @@
+//! The nodes of a cluster, where its slots are, and who leads, as one node knows it.
+
+use std::time::Duration;
+
+use maud::{Markup, html};
+use rollcall_core::meta::cluster::Node as Listed;
+use rollcall_core::model::names::NodeId;
+use rollcall_core::query::Counts;
+
+use super::{Visit, figures, plot};
+use crate::admin::{ClusterFacts, Node, SlotFacts, label};
+
+/// A node, and what it serves if it told.
+pub(in crate::admin) type Counted<'a> = (&'a Listed, Option<Counts>);
+
+/// Asks all nodes at once what they serve.
+pub(in crate::admin) async fn counted<'a>(
+    node: &dyn Node,
+    cluster: &'a ClusterFacts,
+) -> Vec<Counted<'a>> {
+    let asked = cluster.nodes.iter().map(|it| (it, node.counts_of(it.id)));
+    let mut asked: Vec<_> = asked.collect();
+    asked.sort_by(|(one, _), (other, _)| one.name.cmp(&other.name));
+    let mut counted = Vec::with_capacity(asked.len());
+    for (listed, counts) in asked {
+        counted.push((listed, counts.await));
+    }
+    counted
+}
+
+/// What is wrong with it, beside what this node says of itself: the same that `rollcall status` tells.
+pub(in crate::admin) fn faults(cluster: &ClusterFacts, nodes: &[Counted<'_>]) -> Vec<String> {
+    let voters = cluster.health.iter().flat_map(|health| &health.voters);
+    let gone = voters.filter(|id| cluster.nodes.iter().all(|it| it.id != **id));
+    let gone = gone.map(|id| {
+        format!(
+            "meta node {} is down: start it, or remove it with `rollcall meta remove {:016x}`",
+            name(cluster, *id),
+            id.0
+        )
+    });
+    // A node without meta has no links to others of its kind: it knows less, which is no fault.
+    let silent = nodes
+        .iter()
+        .filter(|(_, counts)| counts.is_none() && cluster.health.is_some());
+    let silent = silent.map(|(node, _)| format!("node {} is not responding", label(node)));
+    gone.chain(silent).collect()
+}
+
+/// A node's name. A meta node that is down has left the node list, and only Raft knows its address.
+fn name(cluster: &ClusterFacts, id: NodeId) -> String {
+    let listed = cluster.nodes.iter().find(|it| it.id == id);
+    let address = || cluster.health.as_ref()?.voter_addresses.get(&id).cloned();
+    let name = listed.map(|it| it.name.to_string()).or_else(address);
+    name.unwrap_or_else(|| format!("{:016x}", id.0))
+}
+
+pub(in crate::admin) fn show(
+    visit: &Visit<'_>,
+    cluster: &ClusterFacts,
+    nodes: &[Counted<'_>],
+) -> Markup {
+    html! {
+        h2 { "Nodes " span.soft { (nodes.len()) } }
+        div.wide { table {
+            thead { tr {
+                th scope="col" { "Node" } th scope="col" { "Address" } th scope="col" { "Roles" } th scope="col" { "Zone" }
+                th.number scope="col" { "Clients" } th.number scope="col" { "Publishers" } th.number scope="col" { "Subscribers" }
+                th.number scope="col" { "Slots" } th.number scope="col" { "Replicas" } th scope="col" { "Version" }
+            } }
+            tbody { @for (listed, counts) in nodes { (row(cluster, listed, counts.as_ref())) } }
+        } }
+        @if let Some(slots) = &cluster.slots { (show_slots(visit, slots)) }
+        (meta(cluster))
+    }
+}
+
+fn row(cluster: &ClusterFacts, listed: &Listed, counts: Option<&Counts>) -> Markup {
+    let slots = cluster.slots.as_ref();
+    let held = slots.and_then(|slots| slots.held.get(&listed.id)).copied();
+    let is_leaving = slots.is_some_and(|slots| slots.leaving.contains(&listed.id));
+    let (owned, copied) = held.unwrap_or_default();
+    let count = |number: fn(&Counts) -> u64| {
+        counts.map_or_else(|| "–".into(), |it| figures::count(number(it)))
+    };
+    html! { tr {
+        th scope="row" {
+            (listed.name)
+            @if listed.id == cluster.node { " " span.badge { "this node" } }
+            @if cluster.leader == Some(listed.id) { " " span.badge { "leader" } }
+            @if is_leaving { " " span.badge { (if owned + copied == 0 { "drained" } else { "draining" }) } }
+            @if counts.is_none() { " " span.badge.lacking { "no response" } }
+        }
+        td { (listed.advertised.links) }
+        td { (listed.roles.to_string().replace(',', ", ")) }
+        td { (listed.zone) }
+        td.number data-label="clients" { (count(|it| it.connections)) }
+        td.number data-label="publishers" { (count(|it| it.publishers)) }
+        td.number data-label="subscribers" { (count(|it| it.subscribers)) }
+        td.number data-label="slots" { (figures::count(owned as u64)) }
+        td.number data-label="replicas" { (figures::count(copied as u64)) }
+        td.soft { (listed.version) }
+    } }
+}
+
+fn show_slots(visit: &Visit<'_>, slots: &SlotFacts) -> Markup {
+    let unsettled = [
+        (slots.moving, "slots are moving to another node"),
+        (
+            slots.incomplete,
+            "slots have a new owner that is still loading; their pushes are delayed",
+        ),
+        (slots.not_level, "slots have a replica catching up"),
+        (slots.short, "slots are under-replicated"),
+    ];
+    let some = unsettled.iter().filter(|(count, _)| *count > 0);
+    let worst = unsettled
+        .iter()
+        .map(|(count, _)| *count)
+        .max()
+        .unwrap_or_default();
+    html! {
+        h2 { "Slots " span.soft { (figures::count(slots.count as u64)) } }
+        (plot::share(slots.count - worst.min(slots.count), slots.count))
+        @if worst == 0 { p { "All slots are balanced and in sync. Replication factor: " (slots.copies) "." } }
+        @else { ul { @for (count, what) in some { li { b { (figures::count(*count as u64)) } " " (what) } } } }
+        @if visit.node.meta().are_slots_kept() { p.notice { "Rebalancing is paused by an operator." } }
+    }
+}
+
+fn meta(cluster: &ClusterFacts) -> Markup {
+    let name = |id| name(cluster, id);
+    let average = |total: Duration, count| {
+        let count = u32::try_from(count).ok().filter(|count| *count > 0)?;
+        u64::try_from((total / count).as_nanos()).ok()
+    };
+    let commit = average(cluster.commits.total, cluster.commits.count);
+    let health = cluster.health.as_ref();
+    let disk = health.and_then(|health| average(health.disk.total, health.disk.count));
+    html! {
+        h2 { "Meta nodes (Raft)" }
+        dl.pairs {
+            div { dt { "Leader" } dd { (cluster.leader.map_or_else(|| "none".to_owned(), name)) } }
+            @if let Some(health) = health {
+                div { dt { "Voters" } dd { (health.voters.iter().map(|id| name(*id)).collect::<Vec<_>>().join(", ")) } }
+                div { dt { "Term" } dd { (figures::count(health.term)) } }
+                div { dt { "Log index (last, applied)" } dd { (figures::count(health.written)) ", " (figures::count(health.applied)) } }
+            }
+            @if let Some(commit) = commit { div { dt { "Mean commit time" } dd { (figures::latency(commit)) } } }
+            @if let Some(disk) = disk { div { dt { "Mean log write time" } dd { (figures::latency(disk)) } } }
+            div { dt { "Cluster epoch" } dd { (figures::count(cluster.epoch)) } }
+        }
+    }
+}

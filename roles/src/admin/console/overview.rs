@@ -1,0 +1,168 @@
+//! Whether all is well and why not, who is in the cluster, and how busy this node is. Only counters are read for it, however many services there are.
+
+use maud::{Markup, html};
+use rollcall_core::query::Counts;
+use rollcall_core::stats::{Histogram, Stats};
+
+use super::chronicle::{Sample, sum};
+use super::cluster;
+use super::{Visit, figures, parts, plot};
+use crate::admin::{ClusterFacts, Facts, Phase, stats};
+
+/// How long something took, by the counters.
+pub(crate) type Took = fn(&Stats) -> &Histogram;
+
+/// What happens to a change, one after the other, and how long it took until then from the stage before.
+pub(crate) const STAGES: [(&str, Took); 5] = [
+    ("notification", |stats| &stats.push_change_to_notice),
+    ("encoding", |stats| &stats.push_notice_to_body),
+    ("sending", |stats| &stats.push_body_to_socket),
+    ("client ack", |stats| &stats.push_socket_to_ack),
+    ("end to end", |stats| &stats.push_total),
+];
+
+/// `/console`.
+pub(in crate::admin) async fn page(visit: &Visit<'_>) -> Markup {
+    let facts = visit.node.facts();
+    let cluster = visit.node.cluster();
+    let nodes = match &cluster {
+        Some(cluster) => cluster::counted(visit.node, cluster).await,
+        None => Vec::new(),
+    };
+    // A node that starts has none yet.
+    let stats = stats(visit.node).await.ok();
+    let stats = stats.map(|cores| sum(&cores));
+    let now = stats
+        .as_ref()
+        .map(|stats| Sample::of(visit.node.monotonic(), stats));
+    html! {
+        h1.unseen { "Overview" }
+        (parts::live(3, html! {
+            (health(visit, &facts, cluster.as_ref(), &nodes))
+            (warnings(&facts.warnings))
+            @if let Some(stats) = &stats { (tiles(stats, &nodes)) }
+            (plot::lately(&visit.chronicle.borrow(), now.as_ref()))
+            @if let Some(cluster) = &cluster { (cluster::show(visit, cluster, &nodes)) }
+            @if let Some(stats) = &stats { (latency(stats)) }
+            (events(visit))
+        }))
+    }
+}
+
+/// The sentence that is read first.
+fn health(
+    visit: &Visit<'_>,
+    facts: &Facts,
+    cluster: Option<&ClusterFacts>,
+    nodes: &[cluster::Counted<'_>],
+) -> Markup {
+    let mut reasons = facts.troubles.clone();
+    reasons.extend(
+        cluster
+            .iter()
+            .flat_map(|cluster| cluster::faults(cluster, nodes)),
+    );
+    if visit.node.meta().is_push_stopped() {
+        reasons.push("pushes are stopped by an operator: subscribers receive no updates".into());
+    }
+    let (class, says) = match facts.phase {
+        Phase::Starting => ("waits", "Starting: waiting for the cluster"),
+        Phase::Draining => ("waits", "Stopping: moving clients to other nodes"),
+        Phase::Serving if reasons.is_empty() => ("well", "Healthy"),
+        Phase::Serving => ("ill", "Degraded: still serving clients"),
+    };
+    let name = cluster.and_then(|cluster| {
+        let mut nodes = cluster.nodes.iter();
+        nodes.find(|node| node.id == cluster.node)
+    });
+    let up = figures::span(visit.now_ms.saturating_sub(facts.started_ms));
+    html! { section.health.(class) {
+        p.verdict { (says) }
+        @if !reasons.is_empty() { ul { @for reason in &reasons { li { (reason) } } } }
+        p.soft {
+            @if let Some(node) = name { "Node " b { (node.name) } " in cluster " b { (cluster.map_or("", |it| &it.name)) } " · " }
+            (facts.data_center) " · " (facts.zone) " · " (facts.roles.to_string().replace(',', ", "))
+            " · " (facts.cores) @if facts.cores == 1 { " core" } @else { " cores" }
+            " · " (facts.runtime) " · up " (up) " · version " (env!("CARGO_PKG_VERSION"))
+        }
+    } }
+}
+
+/// A banner with the configuration warnings of this node, if it has any.
+fn warnings(warnings: &[String]) -> Markup {
+    html! { @if !warnings.is_empty() { section.warnings {
+        h2 { "Configuration warnings" }
+        ul { @for warning in warnings { li { (warning) } } }
+    } } }
+}
+
+/// How many there are of everything: of the cluster, as far as its nodes told.
+fn tiles(stats: &Stats, nodes: &[cluster::Counted<'_>]) -> Markup {
+    let here = Counts {
+        connections: stats.connections,
+        publishers: stats.publishers,
+        subscribers: stats.subscribers,
+        ..Counts::default()
+    };
+    let mut all = Counts::default();
+    let told = nodes.iter().filter_map(|(_, counts)| counts.as_ref());
+    told.for_each(|counts| all.add(counts));
+    let all = if nodes.is_empty() { here } else { all };
+    let tiles = [
+        ("Connections", all.connections, Some("/console/connections")),
+        ("Publishers", all.publishers, None),
+        ("Subscribers", all.subscribers, None),
+        (
+            "Services on this node",
+            stats.datums,
+            Some("/console/services"),
+        ),
+    ];
+    html! { dl.tiles { @for (name, count, page) in tiles { div {
+        dt { @if let Some(page) = page { a href=(page) { (name) } } @else { (name) } }
+        dd { (figures::count(count)) }
+    } } } }
+}
+
+/// How long changes take to be known by subscribers.
+fn latency(stats: &Stats) -> Markup {
+    let stages = STAGES.map(|(name, stage)| (name, stage(stats)));
+    let stages = stages.into_iter().filter(|(_, times)| times.count() > 0);
+    let stages: Vec<_> = stages.collect();
+    let longest = stages
+        .iter()
+        .filter_map(|(_, times)| times.within(0.99))
+        .max();
+    html! {
+        h2 { "Push latency" }
+        @if let Some(longest) = longest { div.wide { table.latency {
+            thead { tr {
+                th scope="col" { "Stage" } th.number scope="col" { "Median" } th.number scope="col" { "99th percentile" }
+                th.bars aria-hidden="true" {}
+            } }
+            tbody { @for (name, times) in stages { tr {
+                th scope="row" { (name) }
+                td.number data-label="median" { (time(times, 0.5)) }
+                td.number data-label="p99" { (time(times, 0.99)) }
+                td.bars aria-hidden="true" { (plot::bar(times.within(0.5), times.within(0.99), longest)) }
+            } } }
+        } } } @else { p.none { "No pushes yet." } }
+    }
+}
+
+fn time(times: &Histogram, part: f64) -> String {
+    times
+        .within(part)
+        .map_or_else(|| "–".to_owned(), figures::latency)
+}
+
+fn events(visit: &Visit<'_>) -> Markup {
+    let chronicle = visit.chronicle.borrow();
+    html! { @if !chronicle.events.is_empty() {
+        h2 { "Recent events" }
+        ol.events { @for event in chronicle.events.iter().rev() { li {
+            span.when { (figures::ago(visit.now_ms, event.at_ms)) }
+            span { (event.what) }
+        } } }
+    } }
+}

@@ -1,0 +1,95 @@
+//! Small drawings whose colours the page decides.
+
+use std::time::Duration;
+
+use maud::{Markup, html};
+
+use super::chronicle::{Chronicle, Sample};
+use super::figures;
+
+/// The size of a drawing in its own units; the page stretches it.
+const WIDTH: f64 = 240.0;
+const HEIGHT: f64 = 48.0;
+/// A line of fewer values than this does not go from side to side.
+const FEW: usize = 13;
+/// A rate is taken over so much time at least, or it would jump.
+const RATE_OVER: Duration = Duration::from_secs(4);
+
+/// How busy the node was in the last minutes, and is.
+pub(in crate::admin) fn lately(chronicle: &Chronicle, now: Option<&Sample>) -> Markup {
+    let samples: Vec<Sample> = chronicle.samples.iter().copied().collect();
+    let pairs = samples.iter().zip(samples.iter().skip(1));
+    let rates = |counter: fn(&Sample) -> u64| {
+        let rates = pairs.clone().map(|(one, next)| rate(one, next, counter));
+        let before = now.and_then(|now| {
+            let mut before = samples.iter().rev();
+            before.find(|it| now.at.since(it.at) >= RATE_OVER)
+        });
+        let newest = now
+            .zip(before)
+            .map(|(now, before)| rate(before, now, counter));
+        (rates.collect::<Vec<_>>(), newest)
+    };
+    let (published, publishes) = rates(|sample| sample.published);
+    let (pushed, pushes) = rates(|sample| sample.pushed);
+    let connected: Vec<_> = samples.iter().map(|it| it.connections as f64).collect();
+    let connections = now.map(|now| figures::count(now.connections));
+    html! { div.lately {
+        (line("Publish requests", "per second", &published, publishes.map(figures::rate)))
+        (line("Pushes", "per second", &pushed, pushes.map(figures::rate)))
+        (line("Connections", "on this node", &connected, connections))
+    } }
+}
+
+fn rate(one: &Sample, next: &Sample, counter: impl Fn(&Sample) -> u64) -> f64 {
+    let more = counter(next).saturating_sub(counter(one));
+    more as f64 / next.at.since(one.at).as_secs_f64().max(0.001)
+}
+
+fn line(name: &str, unit: &str, values: &[f64], now: Option<String>) -> Markup {
+    let top = values.iter().copied().fold(1.0, f64::max);
+    let step = WIDTH / (values.len().max(FEW) - 1) as f64;
+    let left = WIDTH - step * values.len().saturating_sub(1) as f64;
+    let points = values.iter().enumerate().map(|(place, value)| {
+        let (x, y) = (
+            left + step * place as f64,
+            HEIGHT - 2.0 - value / top * (HEIGHT - 6.0),
+        );
+        format!("{x:.1},{y:.1}")
+    });
+    let points = points.collect::<Vec<_>>().join(" ");
+    let most = figures::rate(top);
+    html! { figure {
+        figcaption { (name) " " b { (now.as_deref().unwrap_or("–")) } " " span.soft { (unit) } }
+        svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" role="img"
+            aria-label={ (name) ", peak " (most) } {
+            line.ground x1="0" x2=(WIDTH) y1=(HEIGHT - 1.0) y2=(HEIGHT - 1.0) {}
+            @if values.len() > 1 {
+                polygon points={ (format!("{left:.1},{HEIGHT} ")) (points) " " (WIDTH) "," (HEIGHT) } {}
+                polyline points=(points) {}
+            }
+        }
+    } }
+}
+
+/// From nothing to the most of all times, with a mark for half of them; by powers of ten, because stages differ by those.
+pub(in crate::admin) fn bar(half: Option<u64>, most: Option<u64>, longest: u64) -> Markup {
+    let shortest = 500_f64.ln();
+    let place =
+        |nanos: u64| ((nanos as f64).ln() - shortest) / ((longest as f64).ln() - shortest) * 100.0;
+    html! { svg.bar viewBox="0 0 100 8" preserveAspectRatio="none" {
+        @if let (Some(half), Some(most)) = (half, most) {
+            rect.most x="0" y="1" height="6" width=(format!("{:.1}", place(most))) {}
+            rect.half x="0" y="1" height="6" width=(format!("{:.1}", place(half))) {}
+        }
+    } }
+}
+
+/// A part of a whole.
+pub(in crate::admin) fn share(part: usize, whole: usize) -> Markup {
+    let part = part as f64 / whole.max(1) as f64 * 100.0;
+    html! { svg.share viewBox="0 0 100 2" preserveAspectRatio="none" role="img" aria-label={ (format!("{part:.0}")) " % balanced and in sync" } {
+        rect.most x="0" y="0" height="2" width="100" {}
+        rect.half x="0" y="0" height="2" width=(format!("{part:.2}")) {}
+    } }
+}

@@ -1,0 +1,219 @@
+//! One service as it is at this moment: its list, who publishes and who subscribes. What comes and goes while the page is open is told by its script.
+
+use std::net::SocketAddr;
+
+use maud::{Markup, html};
+use rollcall_core::limits;
+use rollcall_core::model::names::{DataInfoId, Name};
+use rollcall_core::query::{PublisherRow, Query, RegistrationRow, Selection, SubscriberRow};
+use serde::{Deserialize, Serialize};
+
+use super::{Visit, figures, link, parts, services};
+use crate::admin::params::data_info_id;
+use crate::admin::reply::Problem;
+use crate::admin::survey::{Survey, everywhere};
+use crate::admin::{Node, Unanswered, canonical, deadline, find_datum, for_each};
+
+/// Strings of one publisher that are shown.
+const STRINGS_SHOWN: usize = 4;
+/// Characters of a string that are shown.
+const STRING_SHOWN: usize = 300;
+
+/// A service as one node has it.
+#[derive(Default, Serialize, Deserialize)]
+pub(in crate::admin) struct Kept {
+    version: i64,
+    publishers: u64,
+    /// The first of them.
+    listed: Vec<Party>,
+    subscribers: u64,
+    consumers: Vec<Party>,
+}
+
+/// Who publishes, or subscribes. By what id is told to nobody here: who knows it can take the registration back.
+#[derive(Serialize, Deserialize)]
+struct Party {
+    address: SocketAddr,
+    app: Option<Name>,
+    zone: Option<Name>,
+    since_ms: i64,
+    /// What it publishes, or how far it looks.
+    says: Vec<String>,
+    unsaid: usize,
+}
+
+impl Party {
+    fn of(row: RegistrationRow, mut says: Vec<String>) -> Self {
+        let unsaid = says.len().saturating_sub(STRINGS_SHOWN);
+        says.truncate(STRINGS_SHOWN);
+        for text in &mut says {
+            if let Some((end, _)) = text.char_indices().nth(STRING_SHOWN) {
+                text.truncate(end);
+                text.push('…');
+            }
+        }
+        Self {
+            address: canonical(row.address),
+            app: row.app,
+            zone: row.zone,
+            since_ms: row.registered_ms,
+            says,
+            unsaid,
+        }
+    }
+}
+
+/// What this node keeps of it, and who asks for it here.
+pub(in crate::admin) async fn here(node: &dyn Node, id: &DataInfoId) -> Result<Kept, Unanswered> {
+    let (until, mut kept) = (deadline(node), Kept::default());
+    let of = || Selection::DataInfoId(id.clone());
+    if let Some(datum) = find_datum(node, id).await? {
+        (kept.version, kept.publishers) = (datum.version, datum.publishers);
+        let query = |after| Query::StoredPublishers { of: of(), after };
+        for_each(node, until, query, async |row: PublisherRow| {
+            if kept.listed.len() < limits::CONSOLE_PARTIES_MAX {
+                kept.listed.push(Party::of(row.registration, row.boxes));
+            }
+            Ok(())
+        })
+        .await?;
+    }
+    let query = |after| Query::Subscribers { of: of(), after };
+    for_each(node, until, query, async |row: SubscriberRow| {
+        kept.subscribers += 1;
+        if kept.consumers.len() < limits::CONSOLE_PARTIES_MAX {
+            let scope = vec![row.scope.as_str().to_owned()];
+            kept.consumers.push(Party::of(row.registration, scope));
+        }
+        Ok(())
+    })
+    .await?;
+    Ok(kept)
+}
+
+/// `/console/service?id=`.
+pub(in crate::admin) async fn page(visit: &Visit<'_>) -> Result<Markup, Problem> {
+    let id = data_info_id("id", visit.value("id").ok_or(Problem::missing("id"))?)?;
+    let survey = Survey::Service(id.clone());
+    let told = everywhere(visit.node, survey, here(visit.node, &id)).await;
+    let mut whole = Kept::default();
+    for (_, kept) in told.by {
+        if kept.version > whole.version {
+            (whole.version, whole.publishers) = (kept.version, kept.publishers);
+            whole.listed = kept.listed;
+        }
+        whole.subscribers = whole.subscribers.saturating_add(kept.subscribers);
+        whole.consumers.extend(kept.consumers);
+    }
+    whole.consumers.truncate(limits::CONSOLE_PARTIES_MAX);
+    let is_all = told.silent.is_empty();
+    Ok(html! {
+        p.path { a href="/console/services" { "Services" } " /" }
+        h1.name { (parts::name(id.data_id())) }
+        (parts::belongs(&id))
+        (parts::live(2, html! {
+            (parts::silent(&told.silent))
+            p.facts {
+                span { b { (figures::count(whole.publishers)) } " " (if whole.publishers == 1 { "publisher" } else { "publishers" }) }
+                span { b { (figures::count(whole.subscribers)) } " " (if whole.subscribers == 1 { "subscriber" } else { "subscribers" }) }
+                span { "changed " (services::changed(visit, whole.version)) }
+                @if let Some(keepers) = keepers(visit, &id) { span { "stored on " (keepers) } }
+            }
+            (parties(visit, &PUBLISHERS, &whole.listed, (whole.publishers, is_all)))
+            (parties(visit, &SUBSCRIBERS, &whole.consumers, (whole.subscribers, is_all)))
+        }))
+        (parts::diary())
+    })
+}
+
+/// Who decides about it, and who has copies, in a cluster.
+fn keepers(visit: &Visit<'_>, id: &DataInfoId) -> Option<String> {
+    let (cluster, (_, row)) = (visit.node.cluster()?, visit.node.slot_of(id)?);
+    let name = |holder| {
+        let listed = cluster.nodes.iter().find(|it| it.id == holder);
+        listed.map(|it| it.name.to_string())
+    };
+    let names: Vec<_> = row.holders().filter_map(name).collect();
+    Some(names.join(", "))
+}
+
+/// Publishers, or subscribers, as a table: what its first two columns are, and what stands there.
+struct Side {
+    title: &'static str,
+    columns: [&'static str; 2],
+    cells: fn(&Party) -> [Markup; 2],
+    /// What is said of one that comes or goes.
+    name: fn(&Party) -> String,
+}
+
+const PUBLISHERS: Side = Side {
+    title: "Publishers",
+    columns: ["Published data", "Application"],
+    cells: |party| {
+        let strings = html! {
+            @for text in &party.says { code { (text) } }
+            @if party.unsaid > 0 { span.soft { "and " (party.unsaid) " more" } }
+        };
+        [
+            strings,
+            html! { (party.app.as_deref().unwrap_or_default()) },
+        ]
+    },
+    name: |party| party.says.first().cloned().unwrap_or_default(),
+};
+
+const SUBSCRIBERS: Side = Side {
+    title: "Subscribers",
+    columns: ["Application", "Scope"],
+    cells: |party| {
+        let sees = match party.says.first().map(String::as_str) {
+            Some("zone") => "zone",
+            Some("global") => "global",
+            _ => "data center",
+        };
+        [html! { (party.called()) }, html! { (sees) }]
+    },
+    name: Party::called,
+};
+
+impl Party {
+    fn called(&self) -> String {
+        let app = self.app.as_deref().map(str::to_owned);
+        app.unwrap_or_else(|| self.address.to_string())
+    }
+}
+
+fn parties(
+    visit: &Visit<'_>,
+    side: &Side,
+    shown: &[Party],
+    (count, is_all): (u64, bool),
+) -> Markup {
+    let is_whole = is_all && count == shown.len() as u64;
+    html! { section data-whole=[is_whole.then_some(side.title)] {
+        h2 { (side.title) " " span.soft { (figures::count(count)) } }
+        @if shown.is_empty() { p.none { "None." } } @else {
+            div.wide { table data-diary=(side.title) {
+                thead { tr {
+                    @for column in side.columns { th scope="col" { (column) } }
+                    th scope="col" { "Zone" } th scope="col" { "Connection" } th scope="col" { "Registered" }
+                } }
+                tbody { @for party in shown { (row(visit, side, party)) } }
+            } }
+        }
+        @if count > shown.len() as u64 { p.soft { "Showing the first " (shown.len()) "." } }
+    } }
+}
+
+fn row(visit: &Visit<'_>, side: &Side, party: &Party) -> Markup {
+    let address = party.address.to_string();
+    let since_ms = u64::try_from(party.since_ms).unwrap_or_default();
+    let [first, second] = (side.cells)(party);
+    html! { tr data-key={ (address) " " (party.says.join(" ")) } data-name=((side.name)(party)) {
+        th scope="row" { (first) }
+        td { (second) }
+        td { (party.zone.as_deref().unwrap_or_default()) }
+        td { a href=(link("/console/connections", &[("address", &address)])) { (address) } }
+        td.soft { (figures::ago(visit.now_ms, since_ms)) }
+    } }
+}

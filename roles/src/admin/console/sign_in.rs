@@ -1,0 +1,25 @@
+//! Where a secret is shown once, so that the browser need not know it.
+
+use maud::{Markup, html};
+
+use super::Visit;
+
+/// `/console/sign-in`; `why` says what was wrong with the last try.
+pub(in crate::admin) fn page(visit: &Visit<'_>, why: Option<&str>) -> Markup {
+    html! { section.ask {
+        h1 { "Sign in" }
+        @if let Some(why) = why { p.notice role="alert" { (why) } }
+        @if visit.visitor.can_sign_in {
+            form method="post" action="/console/sign-in" {
+                @if let Some(next) = visit.value("next") { input type="hidden" name="next" value=(next); }
+                // Managers of passwords keep a secret by it.
+                input type="text" name="user" value="operator" autocomplete="username" hidden;
+                label { span { "Secret" }
+                    input type="password" name="secret" required autofocus autocomplete="current-password" aria-describedby="which";
+                }
+                p.soft #which { "Enter the " code { "[admin] token" } ", or an access key as " code { "NAME:SECRET" } "." }
+                button { "Sign in" }
+            }
+        } @else { (super::parts::lacks_right(visit)) }
+    } }
+}

@@ -1,0 +1,162 @@
+//! What pages, and `rollcall top`, ask of every node of the cluster, and what each tells: a page of rows at most, however many there are.
+//!
+//! Rows are in order. What is among the first of all is among the first of each node that has it, so whoever asked puts the answers together and
+//! needs no more.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use rollcall_core::limits;
+use rollcall_core::model::names::{DataInfoId, Name};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::console::connections::{self, Wanted};
+use super::console::service;
+use super::console::services::{self, Search};
+use crate::admin::{Digest, Load, Node, Unanswered, busiest_here, followed_here};
+
+/// What is asked.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Survey {
+    /// Which services there are.
+    Services(Search),
+    /// Who publishes one, and who subscribes to it.
+    Service(DataInfoId),
+    /// Who is connected.
+    Connections(Wanted),
+    /// Which services change most, with this in their names.
+    Busiest(String),
+    /// How many clients subscribe to each of these.
+    Followed(Vec<DataInfoId>),
+    /// How busy its cores are.
+    Load,
+}
+
+/// What this node has to say to it, as JSON; nothing if not all of its cores do.
+pub(crate) async fn answer(node: &dyn Node, survey: &Survey) -> Option<Vec<u8>> {
+    let json = match survey {
+        Survey::Services(search) => serde_json::to_vec(&services::here(node, search).await.ok()?),
+        Survey::Service(id) => serde_json::to_vec(&service::here(node, id).await.ok()?),
+        Survey::Connections(wanted) => {
+            serde_json::to_vec(&connections::here(node, wanted).await.ok()?)
+        }
+        Survey::Busiest(named) => serde_json::to_vec(&busiest_here(node, named).await.ok()?),
+        Survey::Followed(of) => serde_json::to_vec(&followed_here(node, of).await.ok()?),
+        Survey::Load => serde_json::to_vec(&Load::here(node).await.ok()?),
+    };
+    json.ok()
+}
+
+/// What the nodes of a cluster told.
+pub(crate) struct Told<T> {
+    /// By the name of the node; a node alone has none.
+    pub(crate) by: Vec<(Name, T)>,
+    /// Who did not.
+    pub(crate) silent: Vec<Name>,
+}
+
+/// Sends `survey` to all other nodes at once. `here` computes this node's own answer to it.
+pub(crate) async fn everywhere<T: DeserializeOwned>(
+    node: &dyn Node,
+    survey: Survey,
+    here: impl Future<Output = Result<T, Unanswered>>,
+) -> Told<T> {
+    let cluster = node.cluster();
+    let nodes = cluster.iter().flat_map(|cluster| &cluster.nodes);
+    let me = cluster.as_ref().map(|cluster| cluster.node);
+    let my_name = nodes.clone().find(|it| Some(it.id) == me);
+    let my_name = my_name.map_or_else(|| Name::from(""), |it| Name::clone(&it.name));
+    let others = nodes.filter(|it| Some(it.id) != me && (it.roles.session || it.roles.data));
+    let asked = others.map(|it| {
+        let answer = node.digest_of(it.id, Digest::Console(survey.clone()));
+        (Name::clone(&it.name), answer)
+    });
+    let asked: Vec<_> = asked.collect();
+    let mut told = Told {
+        by: Vec::with_capacity(asked.len() + 1),
+        silent: Vec::new(),
+    };
+    told.take(my_name, here.await.ok());
+    for (name, answer) in asked {
+        let json = answer.await;
+        told.take(
+            name,
+            json.and_then(|json| serde_json::from_slice(&json).ok()),
+        );
+    }
+    told
+}
+
+impl<T> Told<T> {
+    fn take(&mut self, name: Name, answer: Option<T>) {
+        match answer {
+            Some(answer) => self.by.push((name, answer)),
+            None => self.silent.push(name),
+        }
+    }
+}
+
+/// The first rows in order behind a mark, however many come: a page, and one row that tells whether there is another.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct First<K: Ord, T> {
+    pub(super) rows: BTreeMap<K, T>,
+}
+
+impl<K: Ord + Clone, T> First<K, T> {
+    pub(super) fn new() -> Self {
+        Self {
+            rows: BTreeMap::new(),
+        }
+    }
+
+    /// The place of this row, if it is among the first.
+    pub(super) fn entry(&mut self, key: K) -> Option<Entry<'_, K, T>> {
+        if self.rows.len() > limits::CONSOLE_ROWS_MAX && !self.rows.contains_key(&key) {
+            if self
+                .rows
+                .last_key_value()
+                .is_some_and(|(last, _)| *last < key)
+            {
+                return None;
+            }
+            self.rows.pop_last();
+        }
+        Some(self.rows.entry(key))
+    }
+
+    /// The rows of one page, and the last of them if more follow.
+    pub(super) fn page(mut self) -> (BTreeMap<K, T>, Option<K>) {
+        if self.rows.len() <= limits::CONSOLE_ROWS_MAX {
+            return (self.rows, None);
+        }
+        self.rows.pop_last();
+        let last = self.rows.last_key_value().map(|(last, _)| last.clone());
+        (self.rows, last)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn whatever_the_sequence_the_first_rows_are_kept_and_added_up() {
+        let mut first = First::new();
+        for round in 0..3 {
+            for number in (0..1_000_u32).rev().chain(0..1_000) {
+                if let Some(entry) = first.entry(number) {
+                    *entry.or_insert(0) += 1;
+                }
+            }
+            assert_eq!(first.rows.len(), limits::CONSOLE_ROWS_MAX + 1, "{round}");
+        }
+
+        let (rows, last) = first.page();
+
+        let most = u32::try_from(limits::CONSOLE_ROWS_MAX).expect("few");
+        assert!(rows.keys().copied().eq(0..most));
+        assert_eq!(last, Some(most - 1));
+        assert!(rows.values().all(|count| *count >= 5), "{rows:?}");
+    }
+}

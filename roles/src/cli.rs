@@ -1,0 +1,14 @@
+//! The command line: argument parsing and every command except the server itself.
+
+pub mod admin_commands;
+pub mod args;
+pub mod certificates;
+pub mod completion;
+pub mod demo;
+pub mod error;
+pub mod inspect;
+pub mod journal;
+pub mod shell;
+pub mod status;
+pub(crate) mod table;
+pub mod top;

@@ -1,0 +1,274 @@
+//! `rollcall drain`, `copies`, `moves`, `center`, `meta` and `backup`: what operators tell a running cluster from a shell.
+
+use std::collections::BTreeMap;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rollcall_core::auth::Power;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use crate::cli::status::{self, Status, StatusError};
+use crate::runtime::admin_client::Door;
+
+/// Where a node tells and takes what operators have set.
+const BACKUP: &str = "/api/operators";
+/// How often a node is asked how far it is.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// The response to a change.
+#[derive(Deserialize)]
+struct Outcome {
+    success: bool,
+    data: Option<Value>,
+}
+
+/// The part of an access key that is returned once, when the key is added.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct AddedKey {
+    secret_key: String,
+}
+
+/// A backup: lists of settings, by kind.
+type Backup = BTreeMap<String, Vec<Value>>;
+
+/// From where a cluster goes on.
+#[derive(Deserialize)]
+struct Resumed {
+    generation: u32,
+    place: u64,
+    unsure: u64,
+}
+
+impl Door {
+    /// Has a node hand over all that it keeps, and tells how far that is until nothing is left.
+    pub fn drain<E: From<StatusError>>(
+        &self,
+        node: &str,
+        tell: impl Fn(&str) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.order(&format!("/api/cluster/drain?node={}", escaped(node)))?;
+        let mut told = 0;
+        let status = || {
+            status::ask(self).map_err(|error| {
+                error.with_consequence(&format!(
+                    "the drain of {node} has started, but its progress is unknown; run the command again before you stop the node"
+                ))
+            })
+        };
+        while let Some(left) = status()?.kept_by(node).filter(|left| *left > 0) {
+            if left != told {
+                tell(&format!("{node}: {left} slots left"))?;
+            }
+            told = left;
+            thread::sleep(LOOK_EVERY);
+        }
+        tell(&format!("{node} is drained and can be stopped permanently"))
+    }
+
+    /// The status of the cluster once that is at rest, or as it is when patience ends. Tells what is waited for, whenever that changes; a node
+    /// that does not answer yet is among that.
+    pub fn await_rest(
+        &self,
+        patience: Duration,
+        tell: impl Fn(&str),
+    ) -> Result<Status, StatusError> {
+        let (began, mut told) = (Instant::now(), String::new());
+        loop {
+            let status = status::ask(self);
+            let awaited = match &status {
+                Ok(status) => status.unrest().join("; "),
+                Err(StatusError::Unreached(at, error)) => format!("{at}: {error}"),
+                Err(_) => return status,
+            };
+            if awaited.is_empty() || began.elapsed() >= patience {
+                return status;
+            }
+            if awaited != told {
+                tell(&awaited);
+            }
+            told = awaited;
+            thread::sleep(LOOK_EVERY);
+        }
+    }
+
+    /// Has a node that was drained take part again.
+    pub fn undrain(&self, node: &str) -> Result<(), StatusError> {
+        self.order(&format!("/api/cluster/undrain?node={}", escaped(node)))
+    }
+
+    /// Has each service kept on so many nodes.
+    pub fn set_copies(&self, count: u8) -> Result<(), StatusError> {
+        self.order(&format!("/api/cluster/copies?count={count}"))
+    }
+
+    /// Has slots stay where they are, or go on to where they should be.
+    pub fn pause_moves(&self, pause: bool) -> Result<(), StatusError> {
+        let word = if pause { "pause" } else { "resume" };
+        self.order(&format!("/api/cluster/moves/{word}"))
+    }
+
+    /// Has subscribers of scope global see another data center, too, where clients connect to these servers.
+    pub fn add_center(&self, name: &str, servers: &str) -> Result<(), StatusError> {
+        let (name, servers) = (escaped(name), escaped(servers));
+        self.order(&format!("/api/centers/add?name={name}&servers={servers}"))
+    }
+
+    /// Has them see it no more.
+    pub fn remove_center(&self, name: &str) -> Result<(), StatusError> {
+        self.order(&format!("/api/centers/remove?name={}", escaped(name)))
+    }
+
+    /// Makes a key with these rights to publish and to subscribe; tells its secret.
+    pub fn add_key(
+        &self,
+        name: &str,
+        (publish, subscribe): (&str, &str),
+        may: Power,
+        anyway: bool,
+    ) -> Result<String, StatusError> {
+        let [key, publish, subscribe] = [name, publish, subscribe].map(escaped);
+        let made = self.outcome(
+            &format!("/api/access/add?name={key}&publish={publish}&subscribe={subscribe}&may={}&anyway={anyway}", may.as_str()),
+            "",
+        )?;
+        let AddedKey { secret_key: secret } = self.data(made)?;
+        Ok(format!("access key  {name}\nsecret key  {secret}\n"))
+    }
+
+    /// Has a key let nobody in any more.
+    pub fn remove_key(&self, name: &str) -> Result<(), StatusError> {
+        self.order(&format!("/api/access/remove?name={}", escaped(name)))
+    }
+
+    /// All keys, as JSON.
+    pub fn keys(&self) -> Result<String, StatusError> {
+        let json = self.ask("GET", "/api/access", "")?;
+        let keys: Vec<Value> = self.parse(&json)?;
+        match keys.iter().all(|key| key["accessKey"].is_string()) {
+            true => Ok(json),
+            false => Err(self.unexpected("not a list of access keys")),
+        }
+    }
+
+    /// Has a node run meta.
+    pub fn add_meta(&self, node: &str) -> Result<(), StatusError> {
+        self.order(&format!("/api/cluster/meta/add?node={}", escaped(node)))
+    }
+
+    /// Has a node run meta no more.
+    pub fn remove_meta(&self, node: &str) -> Result<(), StatusError> {
+        self.order(&format!("/api/cluster/meta/remove?node={}", escaped(node)))
+    }
+
+    /// Adds the meta node `new`, then removes the meta node `old`.
+    pub fn replace_meta(&self, old: &str, new: &str) -> Result<(), StatusError> {
+        self.add_meta(new)?;
+        self.remove_meta(old).map_err(|error| {
+            error.with_consequence(&format!(
+                "{new} was added, but removing {old} failed; finish with `rollcall meta remove {old}`"
+            ))
+        })
+    }
+
+    /// Has the cluster go on from what this node holds; tells from where.
+    pub fn recover(&self) -> Result<String, StatusError> {
+        let resumed = self.outcome("/api/cluster/meta/recover", "")?;
+        let Resumed {
+            generation,
+            place,
+            unsure,
+        } = self.data(resumed)?;
+        Ok(format!(
+            "Recovered the cluster from Raft log index {place}, in generation {generation}. Later changes are lost.\n\
+             The last {unsure} entries were not known to be committed; they were kept.\n\
+             Start the other meta nodes with empty data directories so that they rejoin.\n"
+        ))
+    }
+
+    /// What operators have set, as JSON.
+    pub fn back_up(&self) -> Result<String, StatusError> {
+        let json = self.ask("GET", BACKUP, "")?;
+        match self.parse::<Backup>(&json)?.contains_key("values") {
+            true => Ok(json),
+            false => Err(self.unexpected("not a backup")),
+        }
+    }
+
+    /// Sets what a backup holds, one thing at a time, as all of it may be too long for one request. Tells how many there were.
+    pub fn restore(&self, backup: &str) -> Result<usize, StatusError> {
+        let parts: Backup = serde_json::from_str(backup).map_err(|why| {
+            StatusError::Refused(format!(
+                "the file is not a backup ({why}); use a file written by `rollcall backup`"
+            ))
+        })?;
+        let total: usize = parts.values().map(Vec::len).sum();
+        if total == 0 {
+            // An empty backup is sent too: the result must not claim success for a node that would refuse it.
+            return self.outcome(BACKUP, &json!(parts).to_string()).map(|_| 0);
+        }
+        let settings = parts.iter().flat_map(|(kind, settings)| {
+            settings
+                .iter()
+                .map(move |setting| json!({ kind: [setting] }))
+        });
+        for (done, setting) in settings.enumerate() {
+            let outcome = self.outcome(BACKUP, &setting.to_string());
+            outcome.map_err(|error| match done {
+                0 => error,
+                _ => error.with_consequence(&format!(
+                    "restored only {done} of {total} settings; it is safe to run the command again"
+                )),
+            })?;
+        }
+        Ok(total)
+    }
+
+    fn order(&self, path: &str) -> Result<(), StatusError> {
+        self.outcome(path, "").map(drop)
+    }
+
+    fn outcome(&self, path: &str, body: &str) -> Result<Option<Value>, StatusError> {
+        self.confirmed(&self.ask("POST", path, body)?)
+    }
+
+    /// The data of an accepted response to a change. The node must confirm the change explicitly.
+    pub(crate) fn confirmed(&self, body: &str) -> Result<Option<Value>, StatusError> {
+        match self.parse(body)? {
+            Outcome {
+                success: true,
+                data,
+            } => Ok(data),
+            Outcome { success: false, .. } => Err(self.unexpected("the change was not confirmed")),
+        }
+    }
+
+    fn data<T: DeserializeOwned>(&self, data: Option<Value>) -> Result<T, StatusError> {
+        let data = data.ok_or_else(|| self.unexpected("missing field `data`"))?;
+        serde_json::from_value(data).map_err(|error| self.unexpected(&error.to_string()))
+    }
+}
+
+/// As a value in the query of a URL.
+pub(crate) fn escaped(text: &str) -> String {
+    let escape = |byte: u8| match byte {
+        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' => {
+            char::from(byte).to_string()
+        }
+        _ => format!("%{byte:02X}"),
+    };
+    text.bytes().map(escape).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_goes_through_a_url_whatever_is_in_it() {
+        assert_eq!(escaped("node-a.example:9614"), "node-a.example%3A9614");
+        assert_eq!(escaped("a&b=c d"), "a%26b%3Dc%20d");
+    }
+}

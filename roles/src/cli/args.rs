@@ -1,0 +1,451 @@
+//! The commands and their arguments, as typed and not yet validated.
+//!
+//! The doc comments of commands and arguments are their help texts; [`help`] adds details and examples.
+
+mod flags;
+pub mod help;
+pub mod manual;
+mod topics;
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+
+use clap::error::{ContextKind, ErrorKind};
+use clap::{Args, FromArgMatches, Parser, Subcommand, ValueEnum};
+use clap_complete::Shell;
+use rollcall_core::auth::Power;
+
+use crate::cli::certificates::Holder;
+use crate::cli::error::Error;
+
+pub use flags::Flags;
+
+/// What was typed.
+#[derive(Debug, Parser)]
+#[command(
+    name = "rollcall",
+    version = crate::version(),
+    about = "A service registry for SOFARegistry, Nacos, DNS and HTTP clients"
+)]
+pub struct LowArgs {
+    /// What to do; `serve` where nothing is said.
+    #[command(subcommand)]
+    pub command: Option<Command>,
+    /// The flags of every command.
+    #[command(flatten)]
+    pub flags: Flags,
+}
+
+impl LowArgs {
+    /// Parses a command line, starting with the program name. A request for help or the version is an [`Error::Usage`] too.
+    pub fn from_words(words: impl IntoIterator<Item = OsString>) -> Result<Self, Error> {
+        match help::command().try_get_matches_from(words) {
+            Ok(matches) => Ok(Self::from_arg_matches(&matches)?),
+            Err(error) => Err(group_help(&error).map_or(Error::Usage(error), Error::NoSubcommand)),
+        }
+    }
+}
+
+/// The help of a command group, if the error is that its subcommand is missing.
+fn group_help(error: &clap::Error) -> Option<String> {
+    if error.kind() != ErrorKind::MissingSubcommand {
+        return None;
+    }
+    let path = error.get(ContextKind::InvalidSubcommand)?.to_string();
+    let mut root = help::command();
+    root.build();
+    let group = root.find_subcommand_mut(path.rsplit(' ').next()?)?;
+    Some(group.render_help().to_string())
+}
+
+/// What to do.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Subcommand)]
+pub enum Command {
+    /// Run a node until SIGTERM or SIGINT (the default command)
+    #[default]
+    Serve,
+    /// Validate the configuration and print the effective settings as TOML
+    CheckConfig,
+    /// Inspect or verify the journal in a data directory
+    Journal {
+        /// Data directory of a node
+        #[arg(value_name = "DIR")]
+        directory: PathBuf,
+        /// Exit with 1 if the journal is damaged
+        #[arg(long)]
+        verify: bool,
+    },
+    /// Show the nodes and the health of the cluster
+    Status {
+        /// Print the status as JSON
+        #[arg(long)]
+        json: bool,
+        /// Wait up to SECONDS until the cluster is healthy and fully replicated
+        #[arg(long, value_name = "SECONDS")]
+        wait: Option<u64>,
+        /// As which node
+        #[command(flatten)]
+        door: DoorArgs,
+    },
+    /// Show live load, push latency and the busiest services
+    Top {
+        /// Print one snapshot as text (the default if standard output is not a terminal)
+        #[arg(long)]
+        once: bool,
+        /// Through which node
+        #[command(flatten)]
+        door: DoorArgs,
+    },
+    /// Move all slots off a node before you remove it
+    Drain {
+        /// Name, id or address of the node, as shown by `rollcall status`
+        node: String,
+        /// Cancel the drain, so that the node takes slots again
+        #[arg(long)]
+        cancel: bool,
+        /// Through which node
+        #[command(flatten)]
+        door: DoorArgs,
+    },
+    /// Set the number of replicas of each service
+    Copies {
+        /// Number of replicas, including the owner: 1 to 7
+        #[arg(value_name = "N")]
+        count: u8,
+        /// Through which node
+        #[command(flatten)]
+        door: DoorArgs,
+    },
+    /// Add, remove, replace or recover meta (Raft) members
+    Meta {
+        /// What they shall do
+        #[command(subcommand)]
+        order: MetaOrder,
+    },
+    /// Pause or resume rebalancing
+    Moves {
+        /// What to do with rebalancing
+        #[arg(value_name = "ACTION")]
+        wish: Moves,
+        /// Through which node
+        #[command(flatten)]
+        door: DoorArgs,
+    },
+    /// Add or remove a remote data center
+    Center {
+        /// What is to change
+        #[command(subcommand)]
+        order: CenterOrder,
+    },
+    /// Print the operator settings as JSON
+    Backup {
+        /// Through which node
+        #[command(flatten)]
+        door: DoorArgs,
+    },
+    /// Restore operator settings from a backup
+    Restore {
+        /// File written by `rollcall backup`
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+        /// Through which node
+        #[command(flatten)]
+        door: DoorArgs,
+    },
+    /// Manage access keys and their permissions
+    Access {
+        /// What is to change
+        #[command(subcommand)]
+        order: AccessOrder,
+    },
+    /// Create and revoke TLS certificates
+    Tls {
+        /// Which
+        #[command(subcommand)]
+        order: TlsOrder,
+    },
+    /// What clients do
+    #[command(flatten)]
+    Client(ClientOrder),
+    /// Run a local demo with nodes, publishers and subscribers
+    Demo {
+        /// Number of nodes, 1 to 9
+        #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=9))]
+        nodes: u8,
+    },
+    /// Print a shell completion script
+    Completions {
+        /// Shell to generate the script for
+        shell: Shell,
+    },
+    /// Print the manual page in roff, or write the pages of all commands
+    Man {
+        /// Write rollcall.1 and one page per command to DIR, creating it if needed
+        #[arg(long, value_name = "DIR")]
+        out_dir: Option<PathBuf>,
+    },
+}
+
+/// What clients do, from a shell.
+#[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
+pub enum ClientOrder {
+    /// Register a provider of a service for as long as this command runs
+    Publish {
+        /// Which
+        #[command(flatten)]
+        service: ServiceArgs,
+        /// Address that subscribers receive, such as 10.0.0.7:12200
+        #[arg(value_name = "PROVIDER")]
+        provider: String,
+        /// Run COMMAND with `sh -c`, and deregister when it exits
+        #[arg(long = "while", value_name = "COMMAND")]
+        command: Option<String>,
+    },
+    /// Print the providers of a service, then each one added (+) or removed (-)
+    Subscribe {
+        /// Which
+        #[command(flatten)]
+        service: ServiceArgs,
+        /// Print the current providers, one per line, and exit
+        #[arg(long)]
+        once: bool,
+    },
+    /// Show the publishers and subscribers of a service on all nodes
+    Show {
+        /// Which
+        #[command(flatten)]
+        service: ServiceName,
+        /// Which node tells
+        #[command(flatten)]
+        node: SessionArgs,
+    },
+    /// List the clients connected to a node
+    Clients {
+        /// Of which
+        #[command(flatten)]
+        node: SessionArgs,
+    },
+    /// Show what the clients at an address publish and subscribe to
+    Who {
+        /// Client address: IP for all its connections, or IP:PORT for one
+        #[arg(value_name = "ADDRESS")]
+        address: String,
+        /// Of which node
+        #[command(flatten)]
+        node: SessionArgs,
+    },
+    /// List the services of a group
+    List {
+        /// Service group [default: DEFAULT_GROUP]
+        #[arg(long, default_value = "", hide_default_value = true)]
+        group: String,
+        /// Session or Nacos HTTP port of any node; prefix with https:// for TLS
+        #[arg(long, value_name = "ADDR", default_value = CLIENTS)]
+        http: String,
+    },
+}
+
+/// What becomes of the access keys.
+#[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
+pub enum AccessOrder {
+    /// Create an access key, or replace its permissions, and print its secret
+    AddKey {
+        /// Name of the key; `anonymous` applies to clients without a key
+        name: String,
+        /// Services that the key may publish
+        #[arg(
+            long,
+            value_name = "SERVICE,…",
+            default_value = "",
+            hide_default_value = true
+        )]
+        publish: String,
+        /// Services that the key may subscribe to
+        #[arg(
+            long,
+            value_name = "SERVICE,…",
+            default_value = "",
+            hide_default_value = true
+        )]
+        subscribe: String,
+        /// Admin role of the key: nothing, read, operate or administer
+        #[arg(long, value_name = "ROLE", default_value = "nothing")]
+        may: Power,
+        /// Create the first key even though it locks out connected clients
+        #[arg(long)]
+        anyway: bool,
+        /// Through which node
+        #[command(flatten)]
+        door: DoorArgs,
+    },
+    /// Remove an access key
+    RemoveKey {
+        /// Name of the key
+        name: String,
+        /// Through which node
+        #[command(flatten)]
+        door: DoorArgs,
+    },
+    /// Print all access keys and their permissions as JSON
+    List {
+        /// From which node
+        #[command(flatten)]
+        door: DoorArgs,
+    },
+}
+
+/// Which certificates are made, or count no more.
+#[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
+pub enum TlsOrder {
+    /// Create the certificate authorities of a cluster and its first certificates
+    Init {
+        /// Cluster name
+        #[arg(long, value_name = "NAME")]
+        name: String,
+        /// All host names and IP addresses at which clients reach the nodes
+        #[arg(long, value_name = "HOST,…", value_delimiter = ',', required = true)]
+        hosts: Vec<String>,
+        /// Directory to write the files to
+        #[arg(long, value_name = "DIR", default_value = "tls")]
+        folder: PathBuf,
+    },
+    /// Issue or renew a certificate
+    Sign {
+        /// Name of the certificate; the files are NAME.pem and NAME.key
+        name: String,
+        /// Kind of certificate [default: client]
+        #[arg(long = "for", value_name = "KIND", value_enum)]
+        holder: Option<Holder>,
+        /// Host names and IP addresses of the node; required with `--for node`
+        #[arg(long, value_name = "HOST,…", value_delimiter = ',')]
+        hosts: Vec<String>,
+        /// Directory created by `rollcall tls init`
+        #[arg(long, value_name = "DIR", default_value = "tls")]
+        folder: PathBuf,
+    },
+    /// Revoke a client or operator certificate
+    Revoke {
+        /// Name of the certificate
+        name: String,
+        /// Directory created by `rollcall tls init`
+        #[arg(long, value_name = "DIR", default_value = "tls")]
+        folder: PathBuf,
+    },
+}
+
+/// What becomes of the other data centers.
+#[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
+pub enum CenterOrder {
+    /// Add a remote data center, or replace its addresses
+    Add {
+        /// Name of the data center, as subscribers see it
+        name: String,
+        /// Some nodes of that data center
+        #[arg(value_name = "http://HOST[:PORT],…")]
+        servers: String,
+        /// Through which node
+        #[command(flatten)]
+        door: DoorArgs,
+    },
+    /// Remove a remote data center
+    Remove {
+        /// Name of the data center
+        name: String,
+        /// Through which node
+        #[command(flatten)]
+        door: DoorArgs,
+    },
+}
+
+/// What becomes of the meta nodes.
+#[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
+pub enum MetaOrder {
+    /// Make a running node a meta member
+    Add {
+        /// Name, id or address of the node, as shown by `rollcall status`
+        node: String,
+        /// Through which node
+        #[command(flatten)]
+        door: DoorArgs,
+    },
+    /// Remove a node from the meta members
+    Remove {
+        /// Name, id or address of the node; use the id if the node is down
+        node: String,
+        /// Through which node
+        #[command(flatten)]
+        door: DoorArgs,
+    },
+    /// Add one meta member, then remove another
+    Replace {
+        /// Name, id or address of the member to remove
+        old: String,
+        /// Name, id or address of the node to add
+        new: String,
+        /// Through which node
+        #[command(flatten)]
+        door: DoorArgs,
+    },
+    /// Rebuild the cluster from one meta node after the majority is lost for good
+    Recover {
+        /// Carry out the recovery; without this flag nothing is changed
+        #[arg(long)]
+        yes: bool,
+        /// The node to go on from: the one that has written most
+        #[command(flatten)]
+        door: DoorArgs,
+    },
+}
+
+/// Where clients ask over HTTP, for servers as for services.
+const CLIENTS: &str = "127.0.0.1:9603";
+
+/// Which service is meant.
+#[derive(Args, Clone, Debug, PartialEq, Eq)]
+pub struct ServiceName {
+    /// Service name (dataId), such as com.example.Echo
+    #[arg(value_name = "SERVICE")]
+    pub service: String,
+    /// Service group [default: DEFAULT_GROUP]
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pub group: String,
+    /// Instance id (tenant) of the service [default: DEFAULT_INSTANCE_ID]
+    #[arg(long, default_value = "", hide_default_value = true)]
+    pub instance_id: String,
+}
+
+/// Which node tells of services and clients.
+#[derive(Args, Clone, Debug, PartialEq, Eq)]
+pub struct SessionArgs {
+    /// Session HTTP port of the node; prefix with https:// for TLS
+    #[arg(long, value_name = "ADDR", default_value = CLIENTS)]
+    pub http: String,
+}
+
+/// A service, and through which node it is reached.
+#[derive(Args, Clone, Debug, PartialEq, Eq)]
+pub struct ServiceArgs {
+    /// Which
+    #[command(flatten)]
+    pub name: ServiceName,
+    /// Session or Nacos HTTP port of any node; prefix with https:// for TLS
+    #[arg(long, value_name = "ADDR", default_value = CLIENTS)]
+    pub http: String,
+}
+
+/// Through which node operators speak to a cluster.
+#[derive(Args, Clone, Debug, PartialEq, Eq)]
+pub struct DoorArgs {
+    /// Session, meta or data HTTP port of any node; prefix with https:// for TLS
+    #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:9615")]
+    pub http: String,
+}
+
+/// What slots shall do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Moves {
+    /// Keep slots on their current nodes
+    Pause,
+    /// Move slots until the nodes are balanced
+    Resume,
+}

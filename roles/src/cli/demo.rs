@@ -1,0 +1,277 @@
+//! `rollcall demo`: nodes on this machine, and providers that come, go and crash, for whoever wants to see before reading.
+//!
+//! Each of them is a process of this very program, started as anybody would start it: whatever is shown can be done by hand.
+
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, SyncSender};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rollcall_io::signal;
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+
+use crate::cli::error::Error;
+use crate::cli::status::StatusError;
+use crate::runtime::admin_client::Door;
+
+const SERVICES: [&str; 3] = [
+    "com.example.Orders",
+    "com.example.Payments",
+    "com.example.Search",
+];
+const PROVIDERS: usize = 9;
+/// How often one of them comes, goes or crashes.
+const STEP: Duration = Duration::from_secs(2);
+/// How long nodes may take until they serve.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// What happens beside the steps.
+enum Event {
+    /// A consumer has been told something.
+    Seen(&'static str, String),
+    /// Whoever looks on has seen enough.
+    Stop,
+}
+
+/// A process that ends with the demonstration.
+struct Process(Child);
+
+impl Process {
+    fn start(words: &[&str], changed: impl Fn(&mut Command)) -> Result<Self, StatusError> {
+        let program = std::env::current_exe().map_err(failed)?;
+        let mut command = Command::new(program);
+        command.args(words).stdin(Stdio::null());
+        changed(&mut command);
+        command.spawn().map(Self).map_err(failed)
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // It may have ended by itself.
+        let _ = kill_process(Pid::from_child(&self.0), Signal::TERM);
+        let _ = self.0.wait();
+    }
+}
+
+/// All that runs. Nodes end last: so the others can take back what they said.
+struct Demo {
+    /// By number, those that live.
+    providers: [Option<Process>; PROVIDERS],
+    consumers: Vec<Process>,
+    _nodes: Vec<Process>,
+    /// Where clients that speak HTTP ask.
+    http: String,
+    _folder: TempDir,
+}
+
+/// Shows it until this process is told to end. The nodes have their usual ports, at `bind` or on loopback, and at the addresses after that.
+pub fn show(
+    bind: Option<IpAddr>,
+    nodes: u8,
+    tell: impl Fn(&str) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let first = match bind {
+        Some(IpAddr::V4(first)) => first,
+        _ => Ipv4Addr::LOCALHOST,
+    };
+    let (happens, events) = mpsc::sync_channel(SERVICES.len());
+    let by_signal = happens.clone();
+    signal::on_stop(move || drop(by_signal.send(Event::Stop))).map_err(failed)?;
+    let addresses = consecutive(first, nodes.max(1)).ok_or_else(|| {
+        StatusError::Refused(format!(
+            "--bind {first} leaves no room for {nodes} consecutive addresses; use a lower one"
+        ))
+    })?;
+    tell(&format!("Starting {} …\n", count(addresses.len(), "node")))?;
+    let mut demo = Demo::start(&addresses)?;
+    demo.consume(&happens)?;
+    tell(&what_to_try(&addresses))?;
+    demo.play(&events, tell)
+}
+
+/// So many addresses from `first` on, unless the address space ends before.
+fn consecutive(first: Ipv4Addr, count: u8) -> Option<Vec<Ipv4Addr>> {
+    let address = |more| u32::from(first).checked_add(more).map(Ipv4Addr::from);
+    (0..u32::from(count)).map(address).collect()
+}
+
+impl Demo {
+    fn start(addresses: &[Ipv4Addr]) -> Result<Self, StatusError> {
+        let folder = tempfile::tempdir().map_err(failed)?;
+        let list = addresses.iter().map(Ipv4Addr::to_string);
+        let list = list.collect::<Vec<_>>().join(",");
+        let start = |address: &Ipv4Addr| node(*address, &list, folder.path());
+        let mut nodes: Vec<_> = addresses.iter().map(start).collect::<Result<_, _>>()?;
+        let until = Instant::now() + PATIENCE;
+        for (address, node) in addresses.iter().zip(&mut nodes) {
+            let door = Door::open_to_all(format!("{address}:9615"), None);
+            while door.ask("GET", "/readyz", "").is_err() {
+                let has_ended = node.0.try_wait().map_err(failed)?.is_some();
+                if has_ended || Instant::now() > until {
+                    let log = fs::read_to_string(log_of(*address, folder.path()));
+                    let last = log.unwrap_or_default();
+                    let last = last
+                        .lines()
+                        .last()
+                        .unwrap_or("it did not become ready in time");
+                    return Err(StatusError::Refused(format!(
+                        "the demo node at {address} failed to start: {last}"
+                    )));
+                }
+                thread::sleep(Duration::from_millis(50));
+            }
+        }
+        Ok(Self {
+            providers: [const { None }; PROVIDERS],
+            consumers: Vec::new(),
+            _nodes: nodes,
+            http: format!("{}:8848", addresses[0]),
+            _folder: folder,
+        })
+    }
+
+    /// Has somebody follow each service.
+    fn consume(&mut self, happens: &SyncSender<Event>) -> Result<(), StatusError> {
+        for service in SERVICES {
+            let words = ["subscribe", service, "--http", &self.http];
+            let mut consumer = Process::start(&words, |command| {
+                command.stdout(Stdio::piped()).stderr(Stdio::null());
+            })?;
+            let (happens, told) = (happens.clone(), consumer.0.stdout.take());
+            let lines = told.map(BufReader::new).into_iter();
+            let lines = lines.flat_map(BufRead::lines).map_while(Result::ok);
+            thread::spawn(move || {
+                lines
+                    .map(|line| happens.send(Event::Seen(service, line)))
+                    .all(|told| told.is_ok())
+            });
+            self.consumers.push(consumer);
+        }
+        Ok(())
+    }
+
+    fn play(
+        &mut self,
+        events: &Receiver<Event>,
+        tell: impl Fn(&str) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        for step in 0.. {
+            tell(&self.step(step)?)?;
+            let until = Instant::now() + STEP;
+            loop {
+                let left = until.saturating_duration_since(Instant::now());
+                match events.recv_timeout(left) {
+                    Ok(Event::Seen(service, what)) => {
+                        tell(&line(service, &format!("  subscribers receive  {what}")))?;
+                    }
+                    Ok(Event::Stop) | Err(RecvTimeoutError::Disconnected) => return Ok(()),
+                    Err(RecvTimeoutError::Timeout) => break,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Has one provider come, go or crash, each in its turn; tells what it did.
+    fn step(&mut self, step: usize) -> Result<String, StatusError> {
+        let number = step * 4 % PROVIDERS;
+        let (service, port) = (SERVICES[number % SERVICES.len()], 8080 + number);
+        let provider = format!("127.0.0.1:{port}");
+        let did = match self.providers[number].take() {
+            None => {
+                let words = ["publish", service, &provider, "--http", &self.http];
+                let silent = |command: &mut Command| {
+                    command.stdout(Stdio::null()).stderr(Stdio::null());
+                };
+                self.providers[number] = Some(Process::start(&words, silent)?);
+                "registers"
+            }
+            Some(mut running) if step.is_multiple_of(2) => {
+                running.0.kill().map_err(failed)?;
+                "crashes; its lease expires within 10 s"
+            }
+            Some(_running) => "deregisters",
+        };
+        Ok(line(service, &format!("{provider} {did}")))
+    }
+}
+
+fn node(address: Ipv4Addr, all: &str, folder: &Path) -> Result<Process, StatusError> {
+    let (at, data) = (address.to_string(), folder.join(address.to_string()));
+    let data = data.to_string_lossy();
+    let mut words = vec!["serve", "--bind", &at, "--data-dir", &data];
+    words.extend(["--drain-ms", "0", "--log-format", "human"]);
+    if all.contains(',') {
+        // They share the cores of one machine.
+        words.extend(["--meta", all, "--node-name", &at, "--cores", "1"]);
+    }
+    let log = File::create(log_of(address, folder)).map_err(failed)?;
+    let log = &log;
+    Process::start(&words, |command| {
+        command.stdout(Stdio::null());
+        command.stderr(log.try_clone().map_or_else(|_| Stdio::null(), Stdio::from));
+    })
+}
+
+fn log_of(address: Ipv4Addr, folder: &Path) -> PathBuf {
+    folder.join(format!("{address}.log"))
+}
+
+fn what_to_try(addresses: &[Ipv4Addr]) -> String {
+    let (first, last, service) = (addresses[0], addresses[addresses.len() - 1], SERVICES[0]);
+    format!(
+        "
+The demo runs {} and {PROVIDERS} providers that start, stop and crash. Press Ctrl-C to stop it.
+
+Open the console in a browser:
+
+    http://{first}:9603/console
+
+Try these commands in another shell:
+
+    rollcall subscribe {service} --http {last}:8848
+    curl {last}:8848/v1/services/{service}
+    rollcall publish {service} 10.0.0.7:80 --http {first}:8848
+    dig @{first} -p 9653 {service}.rollcall SRV
+    rollcall status --http {first}:9615
+
+Point SOFARegistry clients at {first}:9603 and Nacos clients at {first}:8848.
+
+",
+        count(addresses.len(), "node")
+    )
+}
+
+fn count(number: usize, what: &str) -> String {
+    match number {
+        1 => format!("one {what}"),
+        _ => format!("{number} {what}s"),
+    }
+}
+
+fn line(service: &str, what: &str) -> String {
+    format!("{service:<22}{what}\n")
+}
+
+fn failed(error: std::io::Error) -> StatusError {
+    StatusError::Refused(format!("cannot run the demo: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn node_addresses_are_consecutive_and_do_not_wrap() {
+        let two = vec![Ipv4Addr::LOCALHOST, Ipv4Addr::new(127, 0, 0, 2)];
+
+        assert_eq!(consecutive(Ipv4Addr::LOCALHOST, 2), Some(two));
+        assert_eq!(consecutive(Ipv4Addr::from(u32::MAX), 2), None);
+    }
+}

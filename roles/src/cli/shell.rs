@@ -1,0 +1,208 @@
+//! `rollcall publish`, `subscribe` and `list`: a client of the registry for the shell, over plain HTTP.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::process::{Child, Command, ExitStatus};
+use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
+use std::thread;
+use std::time::Duration;
+
+use rollcall_io::signal;
+use rustix::process::{Pid, Signal, kill_process};
+use serde::Deserialize;
+
+use crate::cli::admin_commands::escaped;
+use crate::cli::args::ServiceArgs;
+use crate::cli::status::StatusError;
+use crate::runtime::admin_client::Door;
+
+/// So many seconds a provider stays that ends without a word.
+const TTL: u64 = 10;
+/// How often it is said that it lives.
+const SAID_EVERY: Duration = Duration::from_secs(3);
+/// How long a node that is away is left alone.
+const ASKED_AGAIN: Duration = Duration::from_secs(1);
+/// So many seconds a node may think about whether there is a change: less than a command waits for an answer.
+const WAIT: u64 = 4;
+
+/// Who provides a service.
+#[derive(Debug, Deserialize)]
+pub struct List {
+    version: String,
+    providers: Vec<Provider>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Provider {
+    value: String,
+}
+
+impl List {
+    /// What they publish, each once.
+    pub fn values(&self) -> BTreeSet<String> {
+        let values = self.providers.iter().map(|provider| provider.value.clone());
+        values.collect()
+    }
+}
+
+/// What ends a registration.
+enum End {
+    /// A signal.
+    Asked,
+    /// The command that it is for.
+    Command(std::io::Result<ExitStatus>),
+}
+
+impl Door {
+    /// Keeps a provider registered while `command` runs in a shell, or until this process is stopped. Returns the command's exit status.
+    ///
+    /// A failed renewal never stops the command, which is usually a server at work. It is reported at once and retried. If the node refused a
+    /// request, the result is that error, unless the command has a failure of its own to report.
+    pub fn provide(
+        &self,
+        service: &ServiceArgs,
+        provider: &str,
+        command: Option<&str>,
+    ) -> Result<Option<ExitStatus>, StatusError> {
+        let provider = format!("/{}", escaped(provider));
+        let lives = path(service, &provider, &format!("&ttl={TTL}"));
+        let (tell, told) = mpsc::sync_channel(1);
+        let by_signal = tell.clone();
+        signal::on_stop(move || drop(by_signal.send(End::Asked))).map_err(failed)?;
+        self.order_plainly("PUT", &lives)?;
+        let pid = command.map(|command| run(command, tell)).transpose()?;
+        let mut renewals = Renewals::default();
+        let status = loop {
+            match told.recv_timeout(SAID_EVERY) {
+                Err(RecvTimeoutError::Timeout) => {
+                    renewals.record(self.order_plainly("PUT", &lives))
+                }
+                Ok(End::Command(status)) => break Some(status.map_err(failed)?),
+                Ok(End::Asked) if let Some(pid) = pid => {
+                    // It may have ended a moment ago.
+                    let _ = kill_process(pid, Signal::TERM);
+                }
+                Ok(End::Asked) | Err(RecvTimeoutError::Disconnected) => break None,
+            }
+        };
+        let refusal = self.withdraw(&path(service, &provider, "")).err();
+        match refusal.or(renewals.refusal) {
+            Some(refusal) if status.is_none_or(|it| it.success()) => return Err(refusal),
+            Some(refusal) => say(&refusal.to_string()),
+            None => {}
+        }
+        Ok(status)
+    }
+
+    /// Deregisters a provider. A node that is down refuses nothing: the lease expires by itself.
+    fn withdraw(&self, path: &str) -> Result<(), StatusError> {
+        let stays = format!("the provider was not deregistered; it expires within {TTL} s");
+        let withdrawn = match self.reply("DELETE", path, "") {
+            // The node restarted, or the lease has expired: there is nothing left to remove.
+            Ok(response) if response.status == 404 => return Ok(()),
+            Err(error @ StatusError::Unreached(..)) => {
+                say(&format!("{error}; {stays}"));
+                return Ok(());
+            }
+            response => response.and_then(|it| self.confirmed(&it.accept(self, path)?)),
+        };
+        withdrawn
+            .map(drop)
+            .map_err(|error| error.with_consequence(&stays))
+    }
+
+    /// Who provides a service.
+    pub fn providers(&self, service: &ServiceArgs) -> Result<List, StatusError> {
+        self.told("GET", &path(service, "", ""), "")
+    }
+
+    /// The next list that differs from a known one. The request is retried while the node is down or unavailable; a refusal is an error.
+    pub fn next_providers(&self, service: &ServiceArgs, known: &List) -> Result<List, StatusError> {
+        let after = format!("&wait={WAIT}&after={}", escaped(&known.version));
+        let path = path(service, "", &after);
+        let mut is_away = false;
+        loop {
+            let list = match self.reply("GET", &path, "") {
+                Ok(response) if response.status == 304 => {
+                    is_away = false;
+                    continue;
+                }
+                response => response.and_then(|it| self.parse(&it.accept(self, &path)?)),
+            };
+            match list {
+                Err(error) if error.is_transient() && !is_away => {
+                    say(&format!("{error} (retrying)"))
+                }
+                Err(error) if error.is_transient() => {}
+                list => return list,
+            }
+            is_away = true;
+            thread::sleep(ASKED_AGAIN);
+        }
+    }
+
+    /// The names of all services of a group.
+    pub fn services(&self, group: &str) -> Result<Vec<String>, StatusError> {
+        let group = escaped(group);
+        self.told("GET", &format!("/v1/services?group={group}"), "")
+    }
+
+    fn order_plainly(&self, method: &str, path: &str) -> Result<(), StatusError> {
+        self.confirmed(&self.ask(method, path, "")?).map(drop)
+    }
+}
+
+/// The outcome of a provider's lease renewals so far.
+#[derive(Default)]
+struct Renewals {
+    /// The failure that was reported last, while renewals fail.
+    reported: Option<String>,
+    /// The last refusal, which decides the exit code.
+    refusal: Option<StatusError>,
+}
+
+impl Renewals {
+    /// Reports a failure that differs from the previous one, and the first success after a failure.
+    fn record(&mut self, outcome: Result<(), StatusError>) {
+        let failure = outcome.as_ref().err().map(StatusError::to_string);
+        match &failure {
+            _ if failure == self.reported => {}
+            Some(why) => say(&format!("cannot renew the registration: {why} (retrying)")),
+            None => say("renewed the registration"),
+        }
+        self.reported = failure;
+        if let Some(refusal) = outcome.err().filter(|error| !error.is_transient()) {
+            let consequence =
+                "a renewal was refused, so the provider may not have been listed all the time";
+            self.refusal = Some(refusal.with_consequence(consequence));
+        }
+    }
+}
+
+fn path(service: &ServiceArgs, behind: &str, more: &str) -> String {
+    let name = &service.name;
+    let [name, group, instance_id] =
+        [&name.service, &name.group, &name.instance_id].map(|part| escaped(part));
+    format!("/v1/services/{name}{behind}?group={group}&instanceId={instance_id}{more}")
+}
+
+/// Starts a command, and has its end told.
+fn run(command: &str, tell: SyncSender<End>) -> Result<Pid, StatusError> {
+    let child = Command::new("sh").args(["-c", command]).spawn();
+    let mut child: Child = child.map_err(|error| {
+        StatusError::Refused(format!("cannot run the --while command with sh: {error}"))
+    })?;
+    let pid = Pid::from_child(&child);
+    thread::spawn(move || drop(tell.send(End::Command(child.wait()))));
+    Ok(pid)
+}
+
+/// Tells whoever runs the command, which goes on.
+fn say(what: &str) {
+    // Nobody may be there to read it.
+    let _ = writeln!(std::io::stderr(), "rollcall: {what}");
+}
+
+fn failed(error: std::io::Error) -> StatusError {
+    StatusError::Refused(error.to_string())
+}

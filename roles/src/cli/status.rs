@@ -1,0 +1,454 @@
+//! `rollcall status`: a cluster as one of its nodes tells it, as a table, and what is wrong with it. Also how the shell's commands ask a node.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io;
+
+use serde::Deserialize;
+
+use crate::cli::table::{Table, printable};
+use crate::runtime::admin_client::Door;
+
+/// Why a request to a node failed.
+#[derive(Debug)]
+pub enum StatusError {
+    /// No response came from this address.
+    Unreached(String, io::Error),
+    /// The peer at this address is not a node, or runs an incompatible version.
+    NotANode(String, String),
+    /// The node cannot serve the request for now, or its response broke off.
+    Unavailable(String),
+    /// The node refused the request.
+    Refused(String),
+}
+
+impl StatusError {
+    /// Whether this is how a node fails while it restarts. Commands that run until they are stopped retry such a request.
+    pub(crate) fn is_transient(&self) -> bool {
+        matches!(self, Self::Unreached(..) | Self::Unavailable(_))
+    }
+
+    /// The same failure, with what it means for a command of several steps.
+    pub(crate) fn with_consequence(&self, consequence: &str) -> Self {
+        Self::Refused(format!("{self}\n{consequence}"))
+    }
+}
+
+impl fmt::Display for StatusError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unreached(at, error) => write!(
+                f,
+                "cannot reach {at}: {error}; check that the node is running and that --http names its HTTP port"
+            ),
+            Self::NotANode(at, why) => write!(
+                f,
+                "unexpected response from {at} ({why}); check that --http names an HTTP port of a Rollcall node of this version"
+            ),
+            Self::Unavailable(why) | Self::Refused(why) => f.write_str(why),
+        }
+    }
+}
+
+impl std::error::Error for StatusError {}
+
+/// What a node tells.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Status {
+    pub(crate) cluster: Option<String>,
+    #[serde(default)]
+    id: Option<String>,
+    /// The id of the node that tells.
+    #[serde(default)]
+    pub(crate) node: Option<String>,
+    #[serde(default)]
+    epoch: u64,
+    #[serde(default)]
+    leader: Option<String>,
+    #[serde(default)]
+    in_step: bool,
+    #[serde(default)]
+    raft: Option<Raft>,
+    troubles: Vec<String>,
+    /// The I/O runtime of the queried node. Older nodes do not send it.
+    #[serde(default)]
+    runtime: Option<String>,
+    /// The configuration warnings of the queried node. They are not faults.
+    #[serde(default)]
+    warnings: Vec<String>,
+    #[serde(default)]
+    slots: Option<Slots>,
+    pub(crate) nodes: Vec<Node>,
+    /// As it came.
+    #[serde(skip)]
+    json: String,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Slots {
+    count: u64,
+    moving: u64,
+    incomplete: u64,
+    not_level: u64,
+    short: u64,
+    #[serde(default)]
+    copies: u64,
+    #[serde(default)]
+    are_kept: bool,
+}
+
+/// The slots of a node.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Held {
+    pub(crate) owned: u64,
+    pub(crate) copied: u64,
+    /// It hands them over.
+    #[serde(default)]
+    pub(crate) leaving: bool,
+}
+
+impl Held {
+    pub(crate) fn total(&self) -> u64 {
+        self.owned.saturating_add(self.copied)
+    }
+}
+
+#[derive(Debug, Deserialize)]
+struct Raft {
+    term: u64,
+    voters: Vec<String>,
+    /// The peer address of each member, by id. Older nodes do not send it.
+    #[serde(default)]
+    addresses: BTreeMap<String, String>,
+    #[serde(default)]
+    written: u64,
+    #[serde(default)]
+    applied: u64,
+}
+
+/// A node of the cluster.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Node {
+    #[serde(default)]
+    pub(crate) id: String,
+    #[serde(default)]
+    pub(crate) name: String,
+    roles: String,
+    #[serde(default)]
+    leads: bool,
+    #[serde(default)]
+    address: String,
+    #[serde(default)]
+    clients_at: Option<String>,
+    version: String,
+    #[serde(default)]
+    pub(crate) slots: Option<Held>,
+    /// Nothing if it does not answer.
+    pub(crate) counts: Option<Counts>,
+}
+
+impl Node {
+    /// Its name and address, as messages show it.
+    pub(crate) fn label(&self) -> String {
+        printable(&format!("{} ({})", self.name, self.address))
+    }
+}
+
+/// What a node serves.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Counts {
+    pub(crate) clients: u64,
+    pub(crate) publishers: u64,
+    pub(crate) subscribers: u64,
+}
+
+/// Asks that node.
+pub fn ask(node: &Door) -> Result<Status, StatusError> {
+    let json = node.ask("GET", "/api/cluster", "")?;
+    let status: Status = node.parse(&json)?;
+    Ok(Status { json, ..status })
+}
+
+impl Status {
+    /// As the node told it, one line.
+    pub fn json(&self) -> &str {
+        &self.json
+    }
+
+    /// What is wrong.
+    pub fn faults(&self) -> Vec<String> {
+        let mut faults = self.troubles.clone();
+        if self.cluster.is_none() {
+            return faults;
+        }
+        if !self.in_step {
+            faults.push("the queried node is not in sync with the cluster".to_owned());
+        }
+        let is_listed = |id: &&String| self.nodes.iter().any(|node| node.id == **id);
+        let voters = self.raft.iter().flat_map(|raft| &raft.voters);
+        let missing = voters.filter(|id| !is_listed(id));
+        faults.extend(missing.map(|id| {
+            format!(
+                "meta node {} is down: start it, or remove it with `rollcall meta remove {id}`",
+                self.name_of(id)
+            )
+        }));
+        // A node without meta has no links to others of its kind: it knows less, which is no fault.
+        let silent = self
+            .nodes
+            .iter()
+            .filter(|node| node.counts.is_none() && self.raft.is_some());
+        faults.extend(silent.map(|node| format!("node {} is not responding", node.label())));
+        faults
+    }
+
+    /// What speaks against stopping a node: what is wrong, and what the cluster is still at.
+    pub fn unrest(&self) -> Vec<String> {
+        let mut unrest = self.faults();
+        // The table of slots hears of a node a moment after the list of nodes.
+        let is_bare = |node: &&Node| {
+            let held = node.slots.as_ref();
+            node.roles.contains("data")
+                && held.is_none_or(|held| !held.leaving && held.total() == 0)
+        };
+        if self.cluster.is_some() && self.slots.as_ref().is_none_or(|slots| !slots.are_kept) {
+            let bare = self.nodes.iter().filter(is_bare);
+            unrest.extend(bare.map(|node| format!("node {} has no slots yet", node.label())));
+        }
+        let Some(slots) = &self.slots else {
+            return unrest;
+        };
+        let counts = [
+            (if slots.are_kept { 0 } else { slots.moving }, "are moving"),
+            (slots.not_level, "have a replica catching up"),
+            (slots.incomplete, "are incomplete"),
+            (slots.short, "are under-replicated"),
+        ];
+        let some = counts.into_iter().filter(|(count, _)| *count > 0);
+        unrest.extend(some.map(|(count, what)| format!("{count} slots {what}")));
+        unrest
+    }
+
+    /// What it would mean to go on from this node after most meta nodes are lost.
+    pub fn of_recovery(&self) -> Result<String, StatusError> {
+        let refused = |why: &str| Err(StatusError::Refused(why.to_owned()));
+        let Some(raft) = &self.raft else {
+            return refused(
+                "the queried node is not a meta node; use --http to name a surviving meta node",
+            );
+        };
+        if self.leader.is_some() {
+            return refused(
+                "the meta nodes have a majority, so no recovery is needed; `rollcall status` shows which nodes are down",
+            );
+        }
+        let Raft {
+            voters,
+            written,
+            applied,
+            ..
+        } = raft;
+        Ok(format!(
+            "This node is one of {} meta nodes. Its Raft log ends at index {written}; entries up to index {applied} are known to be committed.\n\
+             Recovery would lose all changes after index {written}. Run this command on each surviving meta node and recover from the one with the highest index.\n\
+             The other meta nodes can then rejoin only with empty data directories.\n\
+             Nothing was changed. Add --yes to recover the cluster from this node.\n",
+            voters.len()
+        ))
+    }
+
+    /// Whether a node leads the meta nodes, is one of them, or neither.
+    pub(crate) fn part_in_raft(&self, node: &Node) -> &'static str {
+        let voters = self.raft.iter().flat_map(|raft| &raft.voters);
+        match voters.into_iter().any(|id| *id == node.id) {
+            _ if node.leads => "leader",
+            true => "voter",
+            false => "-",
+        }
+    }
+
+    /// How many slots a node still has, its own and copies; `None` if the cluster does not know it, or has no slots.
+    pub(crate) fn kept_by(&self, name: &str) -> Option<u64> {
+        let is_meant = |node: &&Node| [&*node.name, &node.id, &node.address].contains(&name);
+        let held = self.nodes.iter().find(is_meant)?.slots.as_ref()?;
+        Some(held.total())
+    }
+}
+
+impl fmt::Display for Status {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.cluster {
+            None => writeln!(f, "Standalone node")?,
+            Some(name) => {
+                let id = self.id.as_ref();
+                let id = id.map_or("not formed yet".to_owned(), |id| format!("id {id}"));
+                let leader = self.leader.as_ref();
+                let leader = leader.map_or("no leader".to_owned(), |id| {
+                    format!("leader {}", self.name_of(id))
+                });
+                let term = self
+                    .raft
+                    .as_ref()
+                    .map_or(String::new(), |raft| format!(", term {}", raft.term));
+                writeln!(
+                    f,
+                    "Cluster {name} ({id}): epoch {}, {leader}{term}",
+                    self.epoch
+                )?;
+            }
+        }
+        if let Some(slots) = &self.slots {
+            let Slots {
+                count,
+                moving,
+                incomplete,
+                not_level,
+                short,
+                copies,
+                are_kept,
+            } = slots;
+            let paused = if *are_kept {
+                "; rebalancing is paused"
+            } else {
+                ""
+            };
+            writeln!(
+                f,
+                "Slots: {count}, replication factor {copies}; {moving} moving, {not_level} catching up, {incomplete} incomplete, {short} under-replicated{paused}"
+            )?;
+        }
+        let queried = self.node.as_deref();
+        let queried = queried.map_or(String::new(), |id| format!(" on {}", self.name_of(id)));
+        if let Some(runtime) = &self.runtime {
+            writeln!(f, "Runtime{queried}: {}", printable(runtime))?;
+        }
+        for warning in &self.warnings {
+            writeln!(f, "Warning{queried}: {}", printable(warning))?;
+        }
+        let head = [
+            "ID",
+            "NAME",
+            "ROLES",
+            "RAFT",
+            "PEER ADDRESS",
+            "CLIENT ADDRESS",
+            "OWNED",
+            "REPLICAS",
+            "CLIENTS",
+            "PUBLISHERS",
+            "SUBSCRIBERS",
+            "VERSION",
+        ];
+        Table::new(head, self.nodes.iter().map(|node| self.row(node))).fmt(f)
+    }
+}
+
+impl Status {
+    /// A node by name and address. One that is down has left the node list, and only Raft knows its address.
+    fn name_of(&self, id: &str) -> String {
+        let listed = self.nodes.iter().find(|node| node.id == id);
+        let address = self.raft.as_ref().and_then(|raft| raft.addresses.get(id));
+        printable(&match (listed, address) {
+            (Some(node), _) => node.label(),
+            (None, Some(address)) => format!("{address} (id {id})"),
+            (None, None) => format!("with id {id}"),
+        })
+    }
+
+    fn row(&self, node: &Node) -> [String; 12] {
+        let count = |of: fn(&Counts) -> u64| {
+            let counts = node.counts.as_ref();
+            counts.map_or("-".to_owned(), |counts| of(counts).to_string())
+        };
+        let held = |of: fn(&Held) -> u64| {
+            let held = node.slots.as_ref();
+            held.map_or("-".to_owned(), |held| of(held).to_string())
+        };
+        let cells = [
+            node.id.clone(),
+            node.name.clone(),
+            node.roles.clone(),
+            self.part_in_raft(node).to_owned(),
+            node.address.clone(),
+            node.clients_at.clone().unwrap_or_default(),
+            match node.slots.as_ref().is_some_and(|held| held.leaving) {
+                true => format!("{} (draining)", held(|held| held.owned)),
+                false => held(|held| held.owned),
+            },
+            held(|held| held.copied),
+            count(|counts| counts.clients),
+            count(|counts| counts.publishers),
+            count(|counts| counts.subscribers),
+            node.version.clone(),
+        ];
+        cells.map(|cell| {
+            if cell.is_empty() {
+                "-".to_owned()
+            } else {
+                cell
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TWO_OF_THREE: &str = r#"{"cluster":"prod","id":"07","node":"01","epoch":5,"place":9,"leader":"02","inStep":true,
+        "raft":{"term":3,"voters":["01","02","03","04"],"addresses":{"03":"10.0.0.3:9614"}},"troubles":[],"nodes":[
+        {"id":"01","name":"a","roles":"session,data,meta","leads":false,"address":"10.0.0.1:9614","clientsAt":"10.0.0.1:9600","version":"1.0","counts":{"clients":1,"publishers":2,"subscribers":3}},
+        {"id":"02","name":"b","roles":"meta","leads":true,"address":"10.0.0.2:9614","clientsAt":null,"version":"1.0","counts":null}]}"#;
+
+    #[test]
+    fn a_table_shows_the_nodes_and_faults_name_who_is_missing_and_who_is_silent() {
+        let status: Status = serde_json::from_str(TWO_OF_THREE).expect("as a node tells it");
+
+        let table = status.to_string();
+
+        let lines: Vec<_> = table.lines().collect();
+        assert_eq!(
+            lines[0],
+            "Cluster prod (id 07): epoch 5, leader b (10.0.0.2:9614), term 3"
+        );
+        assert_eq!(lines.len(), 4, "{table}");
+        assert!(lines[2].contains("voter"), "{table}");
+        assert!(lines[3].contains("leader"), "{table}");
+        assert_eq!(
+            status.faults(),
+            [
+                "meta node 10.0.0.3:9614 (id 03) is down: start it, or remove it with `rollcall meta remove 03`",
+                "meta node with id 04 is down: start it, or remove it with `rollcall meta remove 04`",
+                "node b (10.0.0.2:9614) is not responding"
+            ]
+        );
+    }
+
+    #[test]
+    fn the_runtime_and_warnings_are_shown_and_are_no_faults() {
+        let json = r#"{"cluster":null,"troubles":[],"nodes":[],"runtime":"epoll","warnings":["a key is deprecated"]}"#;
+        let status: Status = serde_json::from_str(json).expect("a status");
+
+        let text = status.to_string();
+
+        assert!(
+            text.contains("\nRuntime: epoll\nWarning: a key is deprecated\n"),
+            "{text}"
+        );
+        assert!(status.unrest().is_empty());
+    }
+
+    #[test]
+    fn slots_that_lack_copies_are_no_fault_but_are_waited_for_unlike_moves_that_are_paused() {
+        let told = r#"{"cluster":"prod","inStep":true,"troubles":[],"nodes":[],
+            "slots":{"count":16384,"moving":5,"incomplete":0,"notLevel":0,"short":7,"areKept":true}}"#;
+
+        let status: Status = serde_json::from_str(told).expect("as a node tells it");
+
+        assert!(status.faults().is_empty());
+        assert_eq!(status.unrest(), ["7 slots are under-replicated"]);
+    }
+}

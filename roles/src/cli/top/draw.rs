@@ -1,0 +1,408 @@
+//! Draws a view on a terminal of any size: what does not fit is left out from below, and names lose their beginning.
+
+use ratatui::Frame;
+use ratatui::Terminal;
+use ratatui::backend::TestBackend;
+use ratatui::layout::{Constraint, Layout, Rect};
+use ratatui::style::{Style, Stylize};
+use ratatui::text::{Line, Span, Text};
+use ratatui::widgets::{Cell, Paragraph, Row, Table, Wrap};
+
+use super::view::{Order, View};
+use crate::cli::table::printable;
+
+/// From so many lines on there is room between the parts.
+const ROOMY_LINES: u16 = 34;
+/// Of what is on the left of the first part.
+const COUNTS_COLUMNS: u16 = 45;
+/// Columns of one core with its bar.
+const CORE_COLUMNS: usize = 24;
+const BAR_COLUMNS: usize = 10;
+/// Lines for all cores.
+const CORE_LINES_MAX: usize = 3;
+/// How full something is, in one column.
+const LEVELS: [&str; 8] = ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
+/// More than any terminal has columns.
+const DRAWN_CHARS_MAX: usize = 2_000;
+/// Where nobody says how wide it may be.
+const TEXT_COLUMNS: u16 = 120;
+
+/// As text, as long as it must be.
+pub(super) fn text(view: &View) -> String {
+    let rows = view.services.len() + view.nodes.len() + view.faults.len();
+    let lines = u16::try_from(rows + 40).unwrap_or(u16::MAX);
+    let Ok(mut terminal) = Terminal::new(TestBackend::new(TEXT_COLUMNS, lines));
+    let view = View {
+        keys: String::new(),
+        ..view.clone()
+    };
+    let Ok(drawn) = terminal.draw(|frame| draw(frame, &view));
+    let cells = drawn.buffer.content().chunks(usize::from(TEXT_COLUMNS));
+    let lines = cells.map(|cells| {
+        let line: String = cells.iter().map(|cell| cell.symbol()).collect();
+        line.trim_end().to_owned()
+    });
+    let text = lines.collect::<Vec<_>>().join("\n");
+    format!("{}\n", text.trim_end())
+}
+
+/// All of it.
+pub(super) fn draw(frame: &mut Frame<'_>, view: &View) {
+    let area = frame.area();
+    let gap = u16::from(area.height >= ROOMY_LINES);
+    let cores = cores(&view.cores, usize::from(area.width));
+    let counts = view.counts.len().max(view.latency.len() + 1);
+    let faults = view.faults.len().clamp(1, 2 + 2 * usize::from(gap));
+    let nodes = match view.nodes.len() {
+        0 => 0,
+        // Services have the larger part.
+        count => (count + 1).min(usize::from(area.height / 4)),
+    };
+    let lines = |count: usize| Constraint::Length(u16::try_from(count).unwrap_or(u16::MAX));
+    let after = |count: usize| Constraint::Length(if count > 0 { gap } else { 0 });
+    let parts = Layout::vertical([
+        lines(1),
+        lines(faults),
+        after(1),
+        lines(counts),
+        lines(view.memory.len().div_ceil(usize::from(area.width.max(1)))),
+        after(1),
+        lines(cores.len()),
+        after(1),
+        lines(nodes),
+        after(nodes),
+        Constraint::Fill(1),
+        lines(usize::from(!view.keys.is_empty())),
+    ]);
+    let [
+        title,
+        health,
+        _,
+        first,
+        memory,
+        _,
+        busy,
+        _,
+        cluster,
+        _,
+        services,
+        keys,
+    ] = parts.areas(area);
+    draw_title(frame, view, title);
+    frame.render_widget(health_of(view), health);
+    let columns = [Constraint::Length(COUNTS_COLUMNS), Constraint::Max(50)];
+    let [left, right] = Layout::horizontal(columns).areas(first);
+    draw_counts(frame, view, left);
+    draw_latency(frame, view, right);
+    let kinds = Paragraph::new(view.memory.as_str()).wrap(Wrap { trim: true });
+    frame.render_widget(kinds.dim(), memory);
+    frame.render_widget(Text::from(cores), busy);
+    draw_nodes(frame, view, cluster);
+    draw_services(frame, view, services);
+    frame.render_widget(Line::from(view.keys.as_str()).dim(), keys);
+}
+
+fn draw_title(frame: &mut Frame<'_>, view: &View, area: Rect) {
+    let bar = Style::new().reversed();
+    frame.render_widget(
+        Line::from(format!(" Rollcall: {}", clipped(&view.title)))
+            .style(bar)
+            .bold(),
+        area,
+    );
+    let about = Line::from(format!("{} ", view.about)).right_aligned();
+    let width = u16::try_from(about.width())
+        .unwrap_or(u16::MAX)
+        .min(area.width);
+    let right = Rect {
+        x: area.right() - width,
+        width,
+        ..area
+    };
+    frame.render_widget(about.style(bar), right);
+}
+
+fn health_of(view: &View) -> Text<'_> {
+    match &view.faults[..] {
+        [] => Text::from("Healthy").green(),
+        faults => Text::from_iter(faults.iter().map(|fault| Line::from(clipped(fault)))).red(),
+    }
+}
+
+fn draw_counts(frame: &mut Frame<'_>, view: &View, area: Rect) {
+    let rows = view.counts.iter();
+    let rows =
+        rows.map(|[name, count, rate]| Row::new([plain(name), number(count).bold(), plain(rate)]));
+    let widths = [
+        Constraint::Length(13),
+        Constraint::Length(9),
+        Constraint::Fill(1),
+    ];
+    frame.render_widget(Table::new(rows, widths).column_spacing(1), area);
+}
+
+fn draw_latency(frame: &mut Frame<'_>, view: &View, area: Rect) {
+    let until = format!("Latency, {}", view.lately);
+    let head = Row::new([plain(&until), number("p50"), number("p99")]).dim();
+    let rows = view.latency.iter();
+    let rows = rows.map(|[name, half, most]| Row::new([plain(name), number(half), number(most)]));
+    let widths = [
+        Constraint::Fill(1),
+        Constraint::Length(7),
+        Constraint::Length(7),
+    ];
+    let table = Table::new(rows, widths).header(head).column_spacing(1);
+    frame.render_widget(table, area);
+}
+
+/// A bar each, or a column each where there are too many for that.
+fn cores(cores: &[f64], width: usize) -> Vec<Line<'static>> {
+    let in_line = (width / CORE_COLUMNS).max(1);
+    if cores.len() > in_line * CORE_LINES_MAX {
+        let most = cores.iter().copied().fold(0.0, f64::max);
+        let told = format!("{} cores, busiest at {}", cores.len(), percent(most));
+        let levels = cores.chunks(width.max(1)).map(|some| {
+            let levels = some.iter();
+            levels.map(|part| LEVELS[share(*part, LEVELS.len() - 1)])
+        });
+        let levels = levels.map(|some| Line::from(some.collect::<String>()).cyan());
+        return std::iter::once(Line::from(told)).chain(levels).collect();
+    }
+    let numbered: Vec<_> = cores.iter().enumerate().collect();
+    let lines = numbered.chunks(in_line).map(|some| {
+        Line::from_iter(some.iter().flat_map(|&(core, part)| {
+            let full = share(*part, BAR_COLUMNS);
+            [
+                Span::from(format!("Core {core:<2} ")),
+                Span::from("█".repeat(full)).cyan(),
+                Span::from("░".repeat(BAR_COLUMNS - full)).dim(),
+                Span::from(format!("{:>6} ", percent(*part))),
+            ]
+        }))
+    });
+    lines.collect()
+}
+
+fn share(part: f64, of: usize) -> usize {
+    ((part * of as f64).round() as usize).min(of)
+}
+
+fn percent(part: f64) -> String {
+    format!("{:.0} %", part * 100.0)
+}
+
+fn draw_nodes(frame: &mut Frame<'_>, view: &View, area: Rect) {
+    let head = [
+        "Node",
+        "State",
+        "Owned",
+        "Replicas",
+        "Clients",
+        "Publishers",
+        "Subscribers",
+    ];
+    let rows = view.nodes.iter().map(|node| {
+        let row = in_columns(&node.cells, 2);
+        match (node.is_silent, node.is_shown) {
+            (true, _) => row.red(),
+            (_, true) => row.bold(),
+            _ => row,
+        }
+    });
+    let numbers = [6, 8, 8, 10, 11].map(Constraint::Length);
+    let widths = [Constraint::Fill(1), Constraint::Length(8)]
+        .into_iter()
+        .chain(numbers);
+    frame.render_widget(
+        Table::new(rows, widths).header(head_of(&head, 2, None)),
+        area,
+    );
+}
+
+fn draw_services(frame: &mut Frame<'_>, view: &View, area: Rect) {
+    const NUMBERS: [u16; 4] = [9, 11, 12, 11];
+    let head = [
+        "Service",
+        "Changes/s",
+        "Publishers",
+        "Subscribers",
+        "Changed",
+    ];
+    let sorted = match view.order {
+        Order::Name => 0,
+        Order::Changes => 1,
+        Order::Publishers => 2,
+        Order::Subscribers => 3,
+    };
+    let room = area
+        .width
+        .saturating_sub(NUMBERS.iter().map(|width| width + 1).sum());
+    let rows = view.services.iter().map(|cells| {
+        let mut cells = cells.clone();
+        cells[0] = end_of(&cells[0], usize::from(room));
+        in_columns(&cells, 1)
+    });
+    let widths = [Constraint::Fill(1)]
+        .into_iter()
+        .chain(NUMBERS.map(Constraint::Length));
+    let table = Table::new(rows, widths).header(head_of(&head, 1, Some(sorted)));
+    frame.render_widget(table, area);
+    if view.services.is_empty() && area.height > 1 {
+        let below = Rect {
+            y: area.y + 1,
+            height: 1,
+            ..area
+        };
+        frame.render_widget(
+            Line::from("No matching service has changed recently.").dim(),
+            below,
+        );
+    }
+}
+
+/// Texts first, then numbers.
+fn in_columns<const COLUMNS: usize>(cells: &[String; COLUMNS], texts: usize) -> Row<'static> {
+    Row::new(
+        cells
+            .iter()
+            .enumerate()
+            .map(|(column, cell)| match column < texts {
+                true => plain(cell),
+                false => number(cell),
+            }),
+    )
+}
+
+fn head_of<const COLUMNS: usize>(
+    names: &[&str; COLUMNS],
+    texts: usize,
+    sorted: Option<usize>,
+) -> Row<'static> {
+    let cells = names.iter().enumerate().map(|(column, name)| {
+        let cell = match column < texts {
+            true => plain(name),
+            false => number(name),
+        };
+        if sorted == Some(column) {
+            cell.bold()
+        } else {
+            cell
+        }
+    });
+    Row::new(cells).reversed()
+}
+
+fn plain(text: &str) -> Cell<'static> {
+    Cell::from(clipped(text))
+}
+
+fn number(text: &str) -> Cell<'static> {
+    Cell::from(Text::from(text.to_owned()).right_aligned())
+}
+
+/// Text from a node, safe to draw: the terminal library counts columns in 16 bits.
+fn clipped(text: &str) -> String {
+    let start: String = text.chars().take(DRAWN_CHARS_MAX).collect();
+    printable(&start)
+}
+
+/// Services of one company begin alike.
+fn end_of(name: &str, columns: usize) -> String {
+    let length = name.chars().count();
+    if length <= columns {
+        return name.to_owned();
+    }
+    let end = name.chars().skip(length + 1 - columns.max(1));
+    std::iter::once('…').chain(end).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::view::Wish;
+    use super::super::view::tests::facts;
+    use super::*;
+
+    fn drawn(width: u16, height: u16, view: &View) -> Vec<String> {
+        let Ok(mut terminal) = Terminal::new(TestBackend::new(width, height));
+        let Ok(drawn) = terminal.draw(|frame| draw(frame, view));
+        let cells = drawn.buffer.content().chunks(usize::from(width));
+        cells
+            .map(|line| line.iter().map(|cell| cell.symbol()).collect())
+            .collect()
+    }
+
+    fn view() -> View {
+        let (before, now) = (facts(10, 100), facts(12, 300));
+        View::of(Some(&before), &now, &Wish::default(), None)
+    }
+
+    #[test]
+    fn all_parts_are_on_the_smallest_usual_terminal() {
+        let lines = drawn(80, 24, &view());
+
+        let has = |part: &str| lines.iter().any(|line| line.contains(part));
+        for part in [
+            "Rollcall: n1 (a:1) in cluster prod",
+            "n2 (b:1) is not responding",
+            "100/s registrations",
+            crate::admin::console::STAGES[4].0,
+            "publishers 15",
+            ", other 5",
+            "Core 1  █████░░░░░  50 %",
+            "no reply",
+            "com.example.Orders",
+            "q: quit",
+        ] {
+            assert!(has(part), "{part}\n{}", lines.join("\n"));
+        }
+        let orders = lines
+            .iter()
+            .find(|line| line.contains("com.example.Orders"));
+        let cells: Vec<_> = orders.expect("it is there").split_whitespace().collect();
+        assert_eq!(
+            cells,
+            ["com.example.Orders", "13", "3", "7", "2", "s", "ago"]
+        );
+    }
+
+    #[test]
+    fn a_terminal_of_any_size_is_drawn_on() {
+        for (width, height) in [(1, 1), (20, 5), (79, 10), (300, 100)] {
+            drawn(width, height, &view());
+        }
+    }
+
+    #[test]
+    fn many_cores_have_a_column_each() {
+        let cores = (0..64).map(|core| f64::from(core) / 63.0).collect();
+
+        let lines = drawn(80, 24, &View { cores, ..view() });
+
+        let told = lines
+            .iter()
+            .position(|line| line.starts_with("64 cores, busiest at 100 %"));
+        let levels = &lines[told.expect("a line") + 1];
+        assert!(
+            levels.starts_with("▁▁") && levels.trim_end().ends_with('█'),
+            "{levels}"
+        );
+    }
+
+    #[test]
+    fn text_has_all_services_and_no_keys() {
+        let mut view = view();
+        view.services = vec![view.services[0].clone(); 200];
+
+        let text = text(&view);
+
+        assert_eq!(text.matches("com.example.Orders").count(), 200);
+        assert!(!text.contains("quit") && text.ends_with("ago\n"), "{text}");
+    }
+
+    #[test]
+    fn a_long_name_shows_its_end() {
+        assert_eq!(end_of("com.example.Echo", 16), "com.example.Echo");
+        assert_eq!(end_of("com.example.Echo", 5), "…Echo");
+        assert_eq!(end_of("com.example.Echo", 0), "…");
+    }
+}

@@ -1,0 +1,456 @@
+//! What two looks at a node show: all that is drawn, as texts and in order, and nothing of how it is drawn.
+
+use rollcall_core::model::names::DataInfoId;
+use rollcall_core::query::contains;
+use rollcall_core::stats::Stats;
+
+use crate::admin::console::{STAGES, figures};
+use crate::admin::params::data_info_id;
+use crate::admin::{Busy, Load};
+use crate::cli::status::{Node, Status, StatusError};
+
+use super::facts::Facts;
+
+/// What whoever looks wants to see.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Wish {
+    /// How busy which node is, by its id; the one that is asked if nothing is said.
+    pub(super) node: Option<String>,
+    /// Only services with this in their names.
+    pub(super) named: String,
+    /// That is being written.
+    pub(super) is_typing: bool,
+    pub(super) order: Order,
+}
+
+/// By what services are sorted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Order {
+    #[default]
+    Changes,
+    Publishers,
+    Subscribers,
+    Name,
+}
+
+impl Order {
+    /// What comes after all of them is the first.
+    pub(super) fn next(self) -> Self {
+        match self {
+            Self::Changes => Self::Publishers,
+            Self::Publishers => Self::Subscribers,
+            Self::Subscribers => Self::Name,
+            Self::Name => Self::Changes,
+        }
+    }
+
+    fn sort(self, services: &mut [&Busy]) {
+        match self {
+            // So they came.
+            Self::Changes => {}
+            Self::Publishers => services.sort_by_key(|it| std::cmp::Reverse(it.publishers)),
+            Self::Subscribers => services.sort_by_key(|it| std::cmp::Reverse(it.subscribers)),
+            Self::Name => services.sort_by(|one, other| one.data_info_id.cmp(&other.data_info_id)),
+        }
+    }
+}
+
+/// A picture before it is drawn.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct View {
+    /// Which node this is of.
+    pub(super) title: String,
+    pub(super) about: String,
+    /// What is wrong.
+    pub(super) faults: Vec<String>,
+    /// What there is on the node, how many, and how often something happens to it.
+    pub(super) counts: Vec<[String; 3]>,
+    /// What its memory is for, the largest first.
+    pub(super) memory: String,
+    /// Of what time latencies are.
+    pub(super) lately: String,
+    /// Until when what part of all changes had come how far.
+    pub(super) latency: Vec<[String; 3]>,
+    /// Which part of the time each core worked.
+    pub(super) cores: Vec<f64>,
+    pub(super) nodes: Vec<NodeRow>,
+    pub(super) order: Order,
+    pub(super) services: Vec<[String; 5]>,
+    /// What can be done; nothing where nobody can.
+    pub(super) keys: String,
+}
+
+/// A node of the cluster.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct NodeRow {
+    pub(super) cells: [String; 7],
+    /// The load is its.
+    pub(super) is_shown: bool,
+    pub(super) is_silent: bool,
+}
+
+impl View {
+    /// What happened from one look to the next, and what is so then. Without one before, or where that was of another node or of an earlier life of
+    /// it, all since the start of the node counts.
+    pub(super) fn of(
+        before: Option<&Facts>,
+        now: &Facts,
+        wish: &Wish,
+        trouble: Option<&StatusError>,
+    ) -> Self {
+        let is_earlier = |it: &&Facts| it.node == now.node && it.load.up_ms < now.load.up_ms;
+        let before = before.filter(is_earlier).map(|before| &before.load);
+        let between = Between::new(before, &now.load);
+        let mut faults = now.status.faults();
+        faults.extend(trouble.map(|error| format!("showing stale data: {error}")));
+        let nodes = &now.status.nodes;
+        let shown = now.node.as_deref().or(now.status.node.as_deref());
+        Self {
+            title: title(&now.status, shown),
+            about: format!("up {}", figures::span(now.load.up_ms)),
+            faults,
+            counts: between.counts(now.load.resident_bytes),
+            memory: between.memory(now.load.resident_bytes),
+            lately: match before {
+                Some(_) => format!("last {:.0} s", between.seconds),
+                None => "since start".to_owned(),
+            },
+            latency: between.latency(),
+            cores: between.cores(&now.load),
+            nodes: match now.status.cluster {
+                Some(_) => nodes
+                    .iter()
+                    .map(|it| node(&now.status, it, shown))
+                    .collect(),
+                None => Vec::new(),
+            },
+            order: wish.order,
+            services: services(now, wish),
+            keys: keys(wish, nodes.len() > 1),
+        }
+    }
+}
+
+/// The counters of a node at two moments.
+struct Between {
+    then: Stats,
+    now: Stats,
+    /// Milliseconds of CPU that each core had had by the first.
+    cpu_ms: Vec<u64>,
+    seconds: f64,
+}
+
+impl Between {
+    fn new(before: Option<&Load>, now: &Load) -> Self {
+        let nothing = Load::default();
+        let before = before.unwrap_or(&nothing);
+        let sum = |load: &Load| {
+            let mut sum = Stats::default();
+            load.cores.iter().for_each(|core| sum.add(core));
+            sum
+        };
+        Self {
+            then: sum(before),
+            now: sum(now),
+            cpu_ms: before.cores.iter().map(|core| core.cpu_ms).collect(),
+            seconds: now.up_ms.saturating_sub(before.up_ms).max(1) as f64 / 1_000.0,
+        }
+    }
+
+    /// How often that happened in a second.
+    fn rate(&self, counted: impl Fn(&Stats) -> u64) -> String {
+        let count = counted(&self.now).saturating_sub(counted(&self.then));
+        format!("{}/s", figures::rate(count as f64 / self.seconds))
+    }
+
+    fn counts(&self, resident_bytes: u64) -> Vec<[String; 3]> {
+        let now = &self.now;
+        let count = |name: &str, count, rate| [name.to_owned(), figures::count(count), rate];
+        let published = self.rate(|it| it.requests_publish.saturating_add(it.requests_unpublish));
+        let subscribed = self.rate(|it| {
+            it.requests_subscribe
+                .saturating_add(it.requests_unsubscribe)
+        });
+        let asked = |it: &Stats| it.dns_answered.saturating_add(it.dns_truncated);
+        let mut counts = vec![
+            count("Bolt clients", now.connections_bolt, String::new()),
+            count("Nacos clients", now.connections_nacos, String::new()),
+            count(
+                "Publishers",
+                now.publishers,
+                format!("{published} registrations"),
+            ),
+            count(
+                "Subscribers",
+                now.subscribers,
+                format!("{subscribed} subscriptions"),
+            ),
+            count(
+                "Services",
+                now.datums,
+                format!("{} changes", self.rate(|it| it.datum_versions)),
+            ),
+            count(
+                "In flight",
+                now.pushes_in_flight,
+                format!("{} pushes", self.rate(|it| it.pushes_sent)),
+            ),
+        ];
+        if asked(now) > 0 {
+            let questions = format!("{} queries", self.rate(asked));
+            counts.push(count("DNS names", now.dns_names, questions));
+        }
+        counts.push([
+            "Memory".to_owned(),
+            figures::bytes(resident_bytes),
+            format!("{} registered", figures::bytes(now.published_bytes)),
+        ]);
+        counts
+    }
+
+    fn memory(&self, resident_bytes: u64) -> String {
+        let mut kinds: Vec<_> = self.now.memory().collect();
+        let known = kinds
+            .iter()
+            .map(|(_, bytes)| *bytes)
+            .fold(0, u64::saturating_add);
+        kinds.push(("other", resident_bytes.saturating_sub(known)));
+        kinds.retain(|(_, bytes)| *bytes > 0);
+        kinds.sort_by_key(|(_, bytes)| std::cmp::Reverse(*bytes));
+        let told = kinds
+            .iter()
+            .map(|(kind, bytes)| format!("{kind} {}", figures::bytes(*bytes)));
+        told.collect::<Vec<_>>().join(", ")
+    }
+
+    fn latency(&self) -> Vec<[String; 3]> {
+        let stages = STAGES.iter().map(|(name, stage)| {
+            let times = stage(&self.now).since(stage(&self.then));
+            let [half, most] = [0.5, 0.99].map(|part| {
+                times
+                    .within(part)
+                    .map_or_else(|| "–".to_owned(), figures::latency)
+            });
+            [(*name).to_owned(), half, most]
+        });
+        stages.collect()
+    }
+
+    fn cores(&self, now: &Load) -> Vec<f64> {
+        let before = self.cpu_ms.iter().copied().chain(std::iter::repeat(0));
+        let worked = now.cores.iter().zip(before).map(|(core, before)| {
+            let seconds = core.cpu_ms.saturating_sub(before) as f64 / 1_000.0;
+            (seconds / self.seconds).min(1.0)
+        });
+        worked.collect()
+    }
+}
+
+fn title(status: &Status, shown: Option<&str>) -> String {
+    let node = status.nodes.iter().find(|it| Some(&*it.id) == shown);
+    match (&status.cluster, node) {
+        (Some(cluster), Some(node)) => format!("{} in cluster {cluster}", node.label()),
+        (Some(cluster), None) => cluster.clone(),
+        (None, _) => "standalone node".to_owned(),
+    }
+}
+
+fn node(status: &Status, node: &Node, shown: Option<&str>) -> NodeRow {
+    let held = node.slots.as_ref();
+    let counts = node.counts.as_ref();
+    let count = |number: Option<u64>| number.map_or_else(|| "–".to_owned(), figures::count);
+    let state = match (counts, held) {
+        (None, _) => "no reply",
+        (_, Some(held)) if held.leaving && held.total() > 0 => "draining",
+        (_, Some(held)) if held.leaving => "drained",
+        _ => status.part_in_raft(node),
+    };
+    NodeRow {
+        cells: [
+            node.label(),
+            state.to_owned(),
+            count(held.map(|held| held.owned)),
+            count(held.map(|held| held.copied)),
+            count(counts.map(|counts| counts.clients)),
+            count(counts.map(|counts| counts.publishers)),
+            count(counts.map(|counts| counts.subscribers)),
+        ],
+        is_shown: Some(&*node.id) == shown,
+        is_silent: counts.is_none(),
+    }
+}
+
+fn services(now: &Facts, wish: &Wish) -> Vec<[String; 5]> {
+    let all = now.busiest.services.iter();
+    let mut meant: Vec<_> = all
+        .filter(|it| contains(&name_of(&it.data_info_id), &wish.named))
+        .collect();
+    wish.order.sort(&mut meant);
+    let rows = meant.into_iter().map(|it| {
+        [
+            name_of(&it.data_info_id),
+            figures::rate(it.changes_per_second),
+            figures::count(it.publishers),
+            figures::count(it.subscribers),
+            figures::ago(it.changed_ms_ago, 0),
+        ]
+    });
+    rows.collect()
+}
+
+/// The name of a service, with group and tenant where they are not the usual ones.
+fn name_of(id: &str) -> String {
+    let Ok(id) = data_info_id("id", id) else {
+        return id.to_owned();
+    };
+    let usual = DataInfoId::new("", "", "");
+    let mut name = id.data_id().to_owned();
+    let others = [
+        (id.group(), usual.group()),
+        (id.instance_id(), usual.instance_id()),
+    ];
+    for (part, _) in others.iter().filter(|(part, usual)| part != usual) {
+        name.push_str(&format!(" ({part})"));
+    }
+    name
+}
+
+fn keys(wish: &Wish, has_others: bool) -> String {
+    if wish.is_typing {
+        return format!(
+            "Search services: “{}”   Enter: apply   Esc: clear",
+            wish.named
+        );
+    }
+    let by = match wish.order.next() {
+        Order::Changes => "changes",
+        Order::Publishers => "publishers",
+        Order::Subscribers => "subscribers",
+        Order::Name => "name",
+    };
+    let next = if has_others { "   n: next node" } else { "" };
+    let named = match &*wish.named {
+        "" => "/: search".to_owned(),
+        named => format!("/: search (“{named}”)"),
+    };
+    format!("q: quit   s: sort by {by}   {named}{next}")
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::admin::Busiest;
+
+    /// A node of two that counted so much until then, the second core alone.
+    pub(in crate::cli::top) fn facts(seconds: u64, counted: u64) -> Facts {
+        let counts = json!({"clients": 3, "publishers": 2, "subscribers": 1});
+        let status = json!({"cluster": "prod", "node": "01", "inStep": true, "troubles": [], "leader": "02",
+            "raft": {"term": 1, "voters": ["01", "02"]}, "nodes": [
+            {"id": "01", "name": "n1", "address": "a:1", "roles": "session,data,meta", "version": "1", "counts": counts,
+                "slots": {"owned": 8192, "copied": 8192}},
+            {"id": "02", "name": "n2", "address": "b:1", "roles": "meta", "version": "1", "leads": true, "counts": null}]});
+        let mut busy = Stats {
+            cpu_ms: counted * 5,
+            requests_publish: counted,
+            connections_bolt: 3,
+            publishers: 1_234,
+            memory_publishers: 15 << 20,
+            ..Stats::default()
+        };
+        (0..counted).for_each(|_| busy.push_total.record(900_000));
+        let service = |name: &str, changes_per_second, publishers| Busy {
+            data_info_id: format!("{name}#@#DEFAULT_INSTANCE_ID#@#DEFAULT_GROUP"),
+            changes_per_second,
+            changed_ms_ago: 2_500,
+            publishers,
+            subscribers: 7,
+        };
+        Facts {
+            status: serde_json::from_value(status).expect("as a node tells it"),
+            node: None,
+            load: Load {
+                up_ms: seconds * 1_000,
+                resident_bytes: 20 << 20,
+                cores: vec![Stats::default(), busy],
+            },
+            busiest: Busiest {
+                services: vec![
+                    service("com.example.Orders", 12.5, 3),
+                    service("com.example.Search", 0.0, 40),
+                ],
+                silent: Vec::new(),
+            },
+        }
+    }
+
+    fn row<'a>(rows: &'a [[String; 3]], name: &str) -> &'a [String; 3] {
+        let row = rows.iter().find(|row| row[0] == name);
+        row.unwrap_or_else(|| panic!("no {name} in {rows:?}"))
+    }
+
+    #[test]
+    fn what_happened_between_two_looks_is_told_for_a_second() {
+        let (before, now) = (facts(10, 100), facts(12, 300));
+
+        let view = View::of(Some(&before), &now, &Wish::default(), None);
+
+        assert_eq!(
+            row(&view.counts, "Publishers")[1..],
+            ["1,234", "100/s registrations"]
+        );
+        assert_eq!(row(&view.latency, STAGES[4].0)[1..], ["1 ms", "1 ms"]);
+        assert_eq!(row(&view.latency, STAGES[2].0)[1..], ["–", "–"]);
+        assert_eq!(view.cores, [0.0, 0.5]);
+        assert_eq!(
+            (&*view.title, &*view.lately),
+            ("n1 (a:1) in cluster prod", "last 2 s")
+        );
+    }
+
+    #[test]
+    fn after_a_restart_all_since_the_start_counts() {
+        let (before, now) = (facts(60, 5_000), facts(10, 100));
+
+        let view = View::of(Some(&before), &now, &Wish::default(), None);
+
+        assert_eq!(row(&view.counts, "Publishers")[2], "10/s registrations");
+        assert_eq!(view.lately, "since start");
+    }
+
+    #[test]
+    fn services_are_sorted_and_searched() {
+        let now = facts(10, 1);
+        let names = |order, named: &str| {
+            let named = named.to_owned();
+            let wish = Wish {
+                order,
+                named,
+                ..Wish::default()
+            };
+            let view = View::of(None, &now, &wish, None);
+            view.services
+                .into_iter()
+                .map(|row| row[0].clone())
+                .collect::<Vec<_>>()
+        };
+
+        let [orders, search] = ["com.example.Orders", "com.example.Search"];
+        assert_eq!(names(Order::Changes, ""), [orders, search]);
+        assert_eq!(names(Order::Publishers, ""), [search, orders]);
+        assert_eq!(names(Order::Name, "order"), [orders]);
+    }
+
+    #[test]
+    fn a_silent_node_is_a_fault_and_the_next_node_comes_after_this_one() {
+        let now = facts(10, 1);
+
+        let view = View::of(None, &now, &Wish::default(), None);
+
+        assert!(view.nodes[0].is_shown && view.nodes[1].is_silent);
+        let second = now.node_after(None);
+        assert_eq!(second.as_deref(), Some("02"));
+        assert_eq!(now.node_after(second.as_deref()).as_deref(), Some("01"));
+    }
+}

@@ -1,0 +1,393 @@
+//! The Raft file of one meta node: its vote, its log, its newest snapshot. Every call blocks until it is on the medium.
+//!
+//! The state of the meta nodes stands in it once, in the snapshot, beside the position up to which it was applied; what was applied since is
+//! in the log, which a start applies again.
+
+use std::fmt;
+use std::fs;
+use std::io;
+use std::ops::RangeBounds;
+use std::path::{Path, PathBuf};
+
+use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
+use rollcall_io::file::{read_if_there, replace};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::record::{Flaw, seal, unseal};
+use super::types::{LogEntry, LogId, Meta, Vote};
+use crate::meta::database::{ABOUT, Kind, OpenError, about, begin, decode, encode};
+
+/// The file of one node.
+pub(crate) const KIND: Kind = Kind {
+    file: "raft.redb",
+    // Raised with every change of how an entry, a vote or the state of the cluster is written.
+    format: 1,
+    oldest_format: 1,
+    cache_bytes: 4 << 20,
+    remedy: "the file holds the Raft vote and log of this meta node, so never restore an older copy; remove it together with `raft-owner` and \
+             `node` to rejoin the cluster as a new node",
+};
+/// Says for which node there was a Raft file, should that be gone: a node that forgot its vote would vote again.
+const OWNER_FILE: &str = "raft-owner";
+const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
+const SNAPSHOT: TableDefinition<u64, &[u8]> = TableDefinition::new("snapshot");
+/// Bytes of a snapshot in one record.
+const PIECE_BYTES: usize = 1 << 20;
+
+/// What there is one of: its key, and its place in a record.
+#[derive(Clone, Copy, Debug)]
+struct Single(&'static str, u64);
+
+const NODE: Single = Single("node", 1);
+const VOTE: Single = Single("vote", 2);
+const COMMITTED: Single = Single("committed", 3);
+const PURGED: Single = Single("purged", 4);
+const SNAPSHOT_META: Single = Single("snapshot", 5);
+
+/// What a snapshot says about itself.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Described {
+    meta: Meta,
+    bytes: u64,
+}
+
+/// The file of one node.
+#[derive(Debug)]
+pub(crate) struct RaftFile {
+    path: PathBuf,
+    database: Database,
+}
+
+/// Why something could not be written or read: the file, and what of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct FileError {
+    pub(crate) path: PathBuf,
+    pub(crate) what: String,
+}
+
+impl fmt::Display for FileError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.path.display(), self.what)
+    }
+}
+
+impl std::error::Error for FileError {}
+
+/// What went wrong, before it is known in which file.
+enum Fault {
+    Store(redb::Error),
+    Record(String),
+}
+
+impl<E: Into<redb::Error>> From<E> for Fault {
+    fn from(error: E) -> Self {
+        Self::Store(error.into())
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Store(error) => error.fmt(f),
+            Self::Record(what) => f.write_str(what),
+        }
+    }
+}
+
+fn flawed(what: impl fmt::Display) -> impl FnOnce(Flaw) -> Fault {
+    move |flaw| Fault::Record(format!("{what} {flaw}"))
+}
+
+impl RaftFile {
+    /// Opens the file of this node, which is made if it is not there, and reads all of it once.
+    pub(crate) fn open(directory: &Path, node: u64) -> Result<Self, OpenError> {
+        let owner = directory.join(OWNER_FILE);
+        let failed = |error: io::Error| OpenError::File(owner.clone(), error.into());
+        let mark = format!("{node:016x}\n");
+        let is_marked = read_if_there(&owner).map_err(failed)? == Some(mark.clone().into_bytes());
+        let path = directory.join(KIND.file);
+        if is_marked && !path.exists() {
+            return Err(KIND.damaged(
+                &path,
+                format_args!(
+                    "the file is missing, but this node (id {node:016x}) has voted with it"
+                ),
+            ));
+        }
+        let opened = KIND.open(directory, |write| prepare(write, node))?;
+        let file = Self {
+            path: opened.path,
+            database: opened.database,
+        };
+        match file.check(node) {
+            Ok(()) if is_marked => Ok(file),
+            Ok(()) => replace(&owner, mark.as_bytes())
+                .map(|()| file)
+                .map_err(|error| failed(io::Error::other(error.to_string()))),
+            Err(Fault::Store(error)) => Err(KIND.told(&file.path, error)),
+            Err(Fault::Record(what)) => Err(KIND.damaged(&file.path, what)),
+        }
+    }
+
+    /// Where it is.
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Reads everything, so that damage is found before the node takes part.
+    fn check(&self, node: u64) -> Result<(), Fault> {
+        match self.single::<u64>(NODE)? {
+            Some(owner) if owner == node => {}
+            owner => {
+                let owner = owner.unwrap_or_default();
+                let what = format!(
+                    "the file belongs to node id {owner:016x}, but this node's id is {node:016x}"
+                );
+                return Err(Fault::Record(what));
+            }
+        }
+        self.single::<Vote>(VOTE)?;
+        self.single::<LogId>(COMMITTED)?;
+        let purged = self.single::<LogId>(PURGED)?;
+        let first = purged.map_or(0, |purged| purged.index + 1);
+        let log = self.database.begin_read()?.open_table(LOG)?;
+        for (expected, record) in (first..).zip(log.iter()?) {
+            let (index, bytes) = record?;
+            if index.value() != expected {
+                return Err(Fault::Record(format!("log entry {expected} is missing")));
+            }
+            entry(expected, bytes.value())?;
+        }
+        self.read_snapshot().map(drop)
+    }
+
+    /// The last vote.
+    pub(crate) fn vote(&self) -> Result<Option<Vote>, FileError> {
+        self.done(self.single(VOTE))
+    }
+
+    /// Up to where the log was known to be committed when it was last written.
+    pub(crate) fn committed(&self) -> Result<Option<LogId>, FileError> {
+        self.done(self.single(COMMITTED))
+    }
+
+    /// Up to where the log was forgotten.
+    pub(crate) fn purged(&self) -> Result<Option<LogId>, FileError> {
+        self.done(self.single(PURGED))
+    }
+
+    /// The last entry of the log.
+    pub(crate) fn last(&self) -> Result<Option<LogId>, FileError> {
+        self.done(self.read_last())
+    }
+
+    fn read_last(&self) -> Result<Option<LogId>, Fault> {
+        let log = self.database.begin_read()?.open_table(LOG)?;
+        let last = log.last()?;
+        let last = last.map(|(index, bytes)| entry(index.value(), bytes.value()));
+        last.transpose()
+            .map(|entry| entry.map(|entry| entry.log_id))
+    }
+
+    /// The entries of a range as far as they are there, and about so many bytes of them; at least one.
+    pub(crate) fn entries(
+        &self,
+        range: impl RangeBounds<u64>,
+        bytes_max: usize,
+    ) -> Result<Vec<LogEntry>, FileError> {
+        self.done(self.read_entries(range, bytes_max))
+    }
+
+    fn read_entries(
+        &self,
+        range: impl RangeBounds<u64>,
+        bytes_max: usize,
+    ) -> Result<Vec<LogEntry>, Fault> {
+        let (mut entries, mut bytes_read) = (Vec::new(), 0);
+        let log = self.database.begin_read()?.open_table(LOG)?;
+        for record in
+            log.range::<u64>((range.start_bound().cloned(), range.end_bound().cloned()))?
+        {
+            let (index, bytes) = record?;
+            bytes_read += bytes.value().len();
+            if bytes_read > bytes_max && !entries.is_empty() {
+                break;
+            }
+            entries.push(entry(index.value(), bytes.value())?);
+        }
+        Ok(entries)
+    }
+
+    /// Writes a vote.
+    pub(crate) fn save_vote(&self, vote: &Vote) -> Result<(), FileError> {
+        self.change(|write| Ok(put(write, VOTE, vote)?))
+    }
+
+    /// Appends entries and, with them, up to where the log is known to be committed.
+    pub(crate) fn append(
+        &self,
+        entries: &[LogEntry],
+        committed: Option<LogId>,
+    ) -> Result<(), FileError> {
+        self.change(|write| {
+            let mut log = write.open_table(LOG)?;
+            for entry in entries {
+                let index = entry.log_id.index;
+                log.insert(index, &*seal(index, &encode(entry)))?;
+            }
+            committed.map_or(Ok(()), |committed| Ok(put(write, COMMITTED, &committed)?))
+        })
+    }
+
+    /// Takes back the log from this entry on.
+    pub(crate) fn truncate(&self, from: u64) -> Result<(), FileError> {
+        self.change(|write| Ok(write.open_table(LOG)?.retain_in(from.., |_, _| false)?))
+    }
+
+    /// Forgets the log up to and with this entry.
+    pub(crate) fn purge(&self, to: LogId) -> Result<(), FileError> {
+        self.change(|write| {
+            write
+                .open_table(LOG)?
+                .retain_in(..=to.index, |_, _| false)?;
+            Ok(put(write, PURGED, &to)?)
+        })
+    }
+
+    /// The newest snapshot.
+    pub(crate) fn snapshot(&self) -> Result<Option<(Meta, Vec<u8>)>, FileError> {
+        self.done(self.read_snapshot())
+    }
+
+    fn read_snapshot(&self) -> Result<Option<(Meta, Vec<u8>)>, Fault> {
+        let Some(described) = self.single::<Described>(SNAPSHOT_META)? else {
+            return Ok(None);
+        };
+        let mut data = Vec::new();
+        for record in self.database.begin_read()?.open_table(SNAPSHOT)?.iter()? {
+            let (number, bytes) = record?;
+            let number = number.value();
+            let piece = unseal(number, bytes.value());
+            data.extend(piece.map_err(flawed(format_args!("snapshot piece {number}")))?);
+        }
+        if data.len() as u64 != described.bytes {
+            let (found, written) = (data.len(), described.bytes);
+            let what = format!("snapshot has {found} bytes, expected {written}");
+            return Err(Fault::Record(what));
+        }
+        Ok(Some((described.meta, data)))
+    }
+
+    /// Puts a snapshot in the place of an older one; a newer one stays.
+    pub(crate) fn save_snapshot(&self, meta: &Meta, data: &[u8]) -> Result<(), FileError> {
+        self.change(|write| {
+            let held = self.single::<Described>(SNAPSHOT_META)?;
+            if held.is_some_and(|held| held.meta.last_log_id > meta.last_log_id) {
+                return Ok(());
+            }
+            put_snapshot(write, meta, data)
+        })
+    }
+
+    /// Makes a snapshot all that there is: a log that goes on after it.
+    pub(crate) fn begin_with(&self, meta: &Meta, data: &[u8]) -> Result<(), FileError> {
+        self.change(|write| {
+            put_snapshot(write, meta, data)?;
+            write.open_table(LOG)?.retain(|_, _| false)?;
+            if let Some(last) = meta.last_log_id {
+                put(write, PURGED, &last)?;
+                put(write, COMMITTED, &last)?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Removes the file that this directory has: its node votes no more.
+    pub(crate) fn remove(directory: &Path) -> io::Result<()> {
+        // Without the owner's mark a file that is gone is nothing that was lost.
+        [OWNER_FILE, KIND.file]
+            .into_iter()
+            .try_for_each(|name| fs::remove_file(directory.join(name)))
+    }
+
+    /// Whether the node of this directory is a meta node.
+    pub(crate) fn is_in(directory: &Path) -> bool {
+        directory.join(OWNER_FILE).exists()
+    }
+
+    fn single<T: DeserializeOwned>(&self, single: Single) -> Result<Option<T>, Fault> {
+        let Single(key, place) = single;
+        let Some(bytes) = about(&self.database, key)? else {
+            return Ok(None);
+        };
+        let body = unseal(place, &bytes).map_err(flawed(key))?;
+        decode(body)
+            .map(Some)
+            .ok_or(Flaw::Content)
+            .map_err(flawed(key))
+    }
+
+    /// Carries out one change, as a whole or not at all.
+    fn change(
+        &self,
+        change: impl FnOnce(&WriteTransaction) -> Result<(), Fault>,
+    ) -> Result<(), FileError> {
+        let written = begin(&self.database)
+            .map_err(Fault::from)
+            .and_then(|write| {
+                change(&write)?;
+                Ok(write.commit()?)
+            });
+        self.done(written)
+    }
+
+    fn done<T>(&self, result: Result<T, Fault>) -> Result<T, FileError> {
+        result.map_err(|fault| FileError {
+            path: self.path.clone(),
+            what: fault.to_string(),
+        })
+    }
+}
+
+fn put_snapshot(write: &WriteTransaction, meta: &Meta, data: &[u8]) -> Result<(), Fault> {
+    write.delete_table(SNAPSHOT)?;
+    let mut pieces = write.open_table(SNAPSHOT)?;
+    for (number, piece) in (0..).zip(data.chunks(PIECE_BYTES)) {
+        pieces.insert(number, &*seal(number, piece))?;
+    }
+    let described = Described {
+        meta: meta.clone(),
+        bytes: data.len() as u64,
+    };
+    Ok(put(write, SNAPSHOT_META, &described)?)
+}
+
+/// What the file of a new node holds.
+fn prepare(write: &WriteTransaction, node: u64) -> Result<(), redb::Error> {
+    write.open_table(LOG)?;
+    write.open_table(SNAPSHOT)?;
+    put(write, NODE, &node)
+}
+
+fn put(
+    write: &WriteTransaction,
+    single: Single,
+    value: &impl Serialize,
+) -> Result<(), redb::Error> {
+    let Single(key, place) = single;
+    let mut about = write.open_table(ABOUT)?;
+    about.insert(key, &*seal(place, &encode(value)))?;
+    Ok(())
+}
+
+/// The entry that a record of the log holds.
+fn entry(index: u64, bytes: &[u8]) -> Result<LogEntry, Fault> {
+    let what = format_args!("log entry {index}");
+    let body = unseal(index, bytes).map_err(flawed(what))?;
+    let held = decode::<LogEntry>(body).filter(|entry| entry.log_id.index == index);
+    held.ok_or(Flaw::Content).map_err(flawed(what))
+}
+
+#[cfg(test)]
+mod tests;

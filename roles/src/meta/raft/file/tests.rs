@@ -1,0 +1,315 @@
+//! Restarts, damage and a full disk, with the real file.
+
+use std::fs;
+
+use openraft::{CommittedLeaderId, EntryPayload, Membership, StoredMembership};
+use redb::StorageBackend;
+use rollcall_core::cluster::slots::SlotCount;
+use rollcall_core::meta::cluster::{ClusterCommand, ClusterId};
+use tempfile::TempDir;
+
+use super::*;
+use crate::meta::database::tests::Full;
+
+const NODE: u64 = 0x0123_4567_89ab_cdef;
+
+impl RaftFile {
+    /// The file of this node on a medium that is made up; or why it cannot be used.
+    pub(crate) fn on(medium: impl StorageBackend, node: u64) -> Result<Self, String> {
+        let database = KIND.on(medium, |write| prepare(write, node));
+        let file = Self {
+            path: KIND.file.into(),
+            database: database.map_err(|error| error.to_string())?,
+        };
+        let checked = file.check(node).map_err(|fault| fault.to_string());
+        checked.map(|()| file)
+    }
+}
+
+fn directory() -> TempDir {
+    tempfile::tempdir().expect("a temporary directory")
+}
+
+fn log_id(index: u64) -> LogId {
+    LogId::new(CommittedLeaderId::new(3, NODE), index)
+}
+
+fn command(index: u64) -> LogEntry {
+    LogEntry {
+        log_id: log_id(index),
+        payload: EntryPayload::Normal(ClusterCommand::Founded {
+            cluster: ClusterId(index),
+            slots: SlotCount::DEFAULT,
+        }),
+    }
+}
+
+fn meta(index: u64) -> Meta {
+    let voters = Membership::new(vec![[NODE].into()], None);
+    Meta {
+        last_log_id: Some(log_id(index)),
+        last_membership: StoredMembership::new(Some(log_id(0)), voters),
+        snapshot_id: format!("3-{index}"),
+    }
+}
+
+/// A file with something of everything.
+fn filled(directory: &TempDir) -> RaftFile {
+    let file = RaftFile::open(directory.path(), NODE).expect("a new file");
+    file.save_vote(&Vote::new_committed(3, NODE)).expect("room");
+    let entries: Vec<_> = (0..10).map(command).collect();
+    file.append(&entries, Some(log_id(7))).expect("room");
+    file.save_snapshot(&meta(4), &[0; 3 * PIECE_BYTES / 2])
+        .expect("room");
+    file.purge(log_id(2)).expect("room");
+    file
+}
+
+/// Everything that a file holds.
+fn content(file: &RaftFile) -> impl PartialEq + std::fmt::Debug + use<> {
+    (
+        file.vote().expect("sound"),
+        (
+            file.committed().expect("sound"),
+            file.purged().expect("sound"),
+        ),
+        file.last().expect("sound"),
+        file.entries(.., usize::MAX).expect("sound"),
+        file.snapshot().expect("sound"),
+    )
+}
+
+#[test]
+fn everything_is_there_after_a_kill() {
+    let directory = directory();
+    let file = filled(&directory);
+    // As a killed process leaves it: what is in the file now, without an orderly close.
+    let copy = self::directory();
+    fs::copy(file.path(), copy.path().join(KIND.file)).expect("room");
+
+    let reopened = RaftFile::open(copy.path(), NODE).expect("sound");
+
+    assert_eq!(content(&reopened), content(&file));
+    let (_, snapshot) = reopened.snapshot().expect("sound").expect("it was written");
+    assert_eq!(snapshot.len(), 3 * PIECE_BYTES / 2);
+    let indexes: Vec<_> = reopened.entries(.., usize::MAX).expect("sound");
+    let indexes: Vec<_> = indexes.iter().map(|entry| entry.log_id.index).collect();
+    assert_eq!(indexes, [3, 4, 5, 6, 7, 8, 9]);
+}
+
+#[test]
+fn what_was_taken_back_or_forgotten_is_gone() {
+    let file = filled(&directory());
+
+    file.truncate(6).expect("room");
+    file.append(&[command(6)], None).expect("room");
+
+    let indexes: Vec<_> = file.entries(.., usize::MAX).expect("sound");
+    let indexes: Vec<_> = indexes.iter().map(|entry| entry.log_id.index).collect();
+    assert_eq!(indexes, [3, 4, 5, 6]);
+    assert_eq!(file.last().expect("sound"), Some(log_id(6)));
+    assert_eq!(file.purged().expect("sound"), Some(log_id(2)));
+}
+
+#[test]
+fn a_batch_is_bounded_by_bytes_and_has_one_entry_at_least() {
+    let file = filled(&directory());
+
+    let one = file.entries(4..9, 1).expect("sound");
+    let all = file.entries(4..9, usize::MAX).expect("sound");
+
+    assert_eq!((one.len(), all.len()), (1, 5));
+}
+
+#[test]
+fn an_older_snapshot_never_takes_the_place_of_a_newer_one() {
+    let file = filled(&directory());
+
+    file.save_snapshot(&meta(3), b"older").expect("room");
+    let kept = file.snapshot().expect("sound").expect("it was written").0;
+    file.save_snapshot(&meta(8), b"newer").expect("room");
+    let (newest, data) = file.snapshot().expect("sound").expect("it was written");
+
+    assert_eq!((kept, newest), (meta(4), meta(8)));
+    assert_eq!(data, b"newer");
+}
+
+#[test]
+fn the_file_of_another_node_is_refused() {
+    let directory = directory();
+    drop(filled(&directory));
+
+    let refused = RaftFile::open(directory.path(), NODE + 1).expect_err("a copied file");
+
+    let said = refused.to_string();
+    assert!(
+        said.contains("belongs to node id 0123456789abcdef"),
+        "{said}"
+    );
+    assert!(said.contains("raft.redb: damaged: "), "{said}");
+}
+
+#[test]
+fn a_node_whose_file_is_gone_never_votes_again_under_its_number() {
+    let directory = directory();
+    let path = filled(&directory).path().to_owned();
+    fs::remove_file(&path).expect("it was there");
+
+    let refused = RaftFile::open(directory.path(), NODE).expect_err("it may have voted");
+    let new = RaftFile::open(directory.path(), NODE + 1);
+
+    let said = refused.to_string();
+    assert!(
+        said.contains("missing, but this node (id 0123456789abcdef) has voted"),
+        "{said}"
+    );
+    assert!(said.contains("rejoin the cluster as a new node"), "{said}");
+    assert!(new.is_ok(), "another number: {new:?}");
+}
+
+#[test]
+#[ignore = "system tier: needs root to mount a file system"]
+fn a_full_disk_refuses_entries_by_name_of_the_file_and_loses_none_that_it_took() {
+    let disk = Full::mount();
+    let file = RaftFile::open(disk.path(), NODE).expect("a new file");
+    file.save_vote(&Vote::new(3, NODE)).expect("room");
+    file.append(&[command(0)], None).expect("room");
+    disk.fill();
+
+    let snapshot = file.save_snapshot(&meta(0), &[7; 2 << 20]);
+    drop(file);
+    let full = RaftFile::open(disk.path(), NODE).expect("a start on a full disk");
+    let held = (full.vote(), full.last());
+    drop(full);
+    disk.free();
+    let file = RaftFile::open(disk.path(), NODE).expect("sound");
+    file.append(&[command(1)], None).expect("room");
+
+    let said = snapshot.expect_err("no room").to_string();
+    assert!(
+        said.contains("raft.redb: ") && said.contains("No space left"),
+        "{said}"
+    );
+    assert_eq!(held, (Ok(Some(Vote::new(3, NODE))), Ok(Some(log_id(0)))));
+    assert_eq!(file.last(), Ok(Some(log_id(1))));
+}
+
+/// Writes raw bytes where a record is, past our own checks but with redb's page checksums in order.
+fn overwrite(file: &RaftFile, table: TableDefinition<u64, &[u8]>, key: u64, bytes: Option<&[u8]>) {
+    let write = begin(&file.database).expect("a transaction");
+    {
+        let mut table = write.open_table(table).expect("a table");
+        match bytes {
+            Some(bytes) => drop(table.insert(key, bytes).expect("room")),
+            None => drop(table.remove(key).expect("room")),
+        }
+    }
+    write.commit().expect("room");
+}
+
+#[test]
+fn a_record_that_is_gone_changed_or_moved_is_named_at_the_next_start_and_when_it_is_read() {
+    let sound = seal(5, &encode(&command(5)));
+    let mut changed = sound.clone();
+    changed[20] ^= 1;
+    let nonsense = seal(5, b"nonsense");
+    let moved = seal(6, &encode(&command(6)));
+    let cases: [(Option<&[u8]>, &str); 5] = [
+        (None, "log entry 5 is missing"),
+        (Some(&changed), "log entry 5 has checksum"),
+        (Some(&moved), "log entry 5 was written for index 6"),
+        (Some(&nonsense), "log entry 5 cannot be decoded"),
+        (Some(b"short"), "log entry 5 has 5 bytes"),
+    ];
+    for (bytes, said) in cases {
+        let directory = directory();
+        let file = filled(&directory);
+        overwrite(&file, LOG, 5, bytes);
+
+        let read = file.entries(5..6, usize::MAX);
+        drop(file);
+        let refused = RaftFile::open(directory.path(), NODE).expect_err("damaged");
+
+        if bytes.is_some() {
+            let error = read.expect_err("damaged").to_string();
+            assert!(
+                error.contains("raft.redb: ") && error.contains(said),
+                "{error}"
+            );
+        }
+        assert!(refused.to_string().contains(said), "{refused}");
+        assert!(
+            refused.to_string().contains("never restore an older copy"),
+            "{refused}"
+        );
+    }
+}
+
+#[test]
+fn a_snapshot_with_a_changed_or_missing_piece_is_named() {
+    for (bytes, said) in [
+        (
+            Some(&b"changed, and long enough"[..]),
+            "snapshot piece 1 has checksum",
+        ),
+        (None, "snapshot has 1048576 bytes, expected 1572864"),
+    ] {
+        let directory = directory();
+        let file = filled(&directory);
+        overwrite(&file, SNAPSHOT, 1, bytes);
+        drop(file);
+
+        let refused = RaftFile::open(directory.path(), NODE).expect_err("damaged");
+
+        assert!(refused.to_string().contains(said), "{refused}");
+    }
+}
+
+/// Where these bytes stand in a file, which may hold them several times: redb never writes over what it has.
+fn places(of: &[u8], file: &[u8]) -> Vec<usize> {
+    let windows = file.windows(of.len()).enumerate();
+    let same = windows.filter(|(_, window)| *window == of);
+    same.map(|(place, _)| place).collect()
+}
+
+#[test]
+fn a_changed_bit_of_any_record_behind_a_kill_is_refused_and_never_read_as_something_else() {
+    let directory = directory();
+    let file = filled(&directory);
+    let path = file.path().to_owned();
+    let (killed, held) = (fs::read(&path).expect("a file"), content(&file));
+    drop(file);
+    let entries = (3..10).map(|index| seal(index, &encode(&command(index))));
+    let vote = seal(VOTE.1, &encode(&Vote::new_committed(3, NODE)));
+
+    for record in entries.chain([vote]) {
+        let mut refused = 0;
+        for place in places(&record, &killed) {
+            let mut damaged = killed.clone();
+            damaged[place + record.len() / 2] ^= 0x10;
+            fs::write(&path, &damaged).expect("room");
+            match RaftFile::open(directory.path(), NODE) {
+                Ok(file) => assert_eq!(content(&file), held, "byte {place}"),
+                Err(_) => refused += 1,
+            }
+        }
+        assert!(refused > 0, "no copy of the record is in use");
+    }
+}
+
+/// A file must stay readable: who changes how an entry or the state is written raises `KIND.format`, reads the older one too, and writes
+/// here what is so now.
+#[test]
+fn the_format_is_what_it_was() {
+    let mut written = encode(&Vote::new_committed(3, NODE));
+    written.extend(encode(&command(5)));
+    written.extend(encode(&meta(4)));
+    written.extend(encode(
+        &rollcall_core::meta::cluster::ClusterState::default(),
+    ));
+
+    assert_eq!(
+        (KIND.format, written.len(), crc32fast::hash(&written)),
+        (1, 252, 3_418_849_933)
+    );
+}

@@ -1,0 +1,434 @@
+//! What a cluster of meta nodes keeps to, whatever is killed, cut or wiped.
+
+use std::time::Duration;
+
+use rollcall_core::meta::consensus::{Leadership, NotCommitted};
+use rollcall_core::model::names::NodeId;
+
+use super::world::{address, run};
+
+#[test]
+fn commands_of_all_nodes_have_one_order_everywhere() {
+    run(|world| async move {
+        world.found(3).await;
+
+        let proposals: Vec<_> = (0..60).map(|number| 1 + number % 3).collect();
+        let proposals: Vec<_> = proposals
+            .into_iter()
+            .map(|at| (at, world.propose(at)))
+            .collect();
+        for (at, proposal) in proposals {
+            let answer = world.answer(at, proposal).await;
+            // Of two that overtook each other the older is refused, everywhere.
+            assert!(answer.is_ok(), "{answer:?}");
+        }
+        world.level(&[1, 2, 3]).await;
+
+        assert_eq!(world.machine(1).state, world.machine(2).state);
+        assert_eq!(world.machine(1).state, world.machine(3).state);
+    });
+}
+
+/// `rollcall-bench cluster` measures how long the election takes.
+#[test]
+fn a_killed_leader_is_replaced_in_time_and_continues_from_its_disk() {
+    run(|world| async move {
+        let leader = world.found(3).await;
+        let others: Vec<_> = (1..=3).filter(|id| *id != leader).collect();
+        world.commit(leader).await;
+
+        world.kill(leader).await;
+        let next = world.leader(&others).await;
+        world.commit(others[0]).await;
+        world.start(leader).await;
+        world.leader(&[1, 2, 3]).await;
+        world.commit(leader).await;
+        world.level(&[1, 2, 3]).await;
+
+        assert_ne!(next, leader);
+        assert_eq!(world.machine(leader).state, world.machine(next).state);
+    });
+}
+
+#[test]
+fn five_nodes_go_on_without_two_and_stand_still_without_three() {
+    run(|world| async move {
+        let leader = world.found(5).await;
+        let all: Vec<_> = (1..=5).collect();
+        let others: Vec<_> = all.iter().copied().filter(|id| *id != leader).collect();
+        world.kill(leader).await;
+        world.kill(others[0]).await;
+        world.leader(&others[1..]).await;
+        world.commit(others[1]).await;
+        world.level(&others[1..]).await;
+        let last = world.machine(others[1]).state;
+
+        world.kill(others[1]).await;
+        let stuck = world.propose(others[2]);
+        let answer = world.answer(others[2], stuck).await;
+
+        let why = answer.expect_err("two of five are no majority");
+        assert!(
+            matches!(why, NotCommitted::NoLeader | NotCommitted::Unknown),
+            "{why}"
+        );
+        assert_eq!(world.machine(others[2]).state, last);
+        for id in [leader, others[0], others[1]] {
+            world.start(id).await;
+        }
+        world.leader(&all).await;
+        world.commit(leader).await;
+        world.level(&all).await;
+    });
+}
+
+#[test]
+fn all_nodes_killed_at_once_hold_what_was_answered() {
+    run(|world| async move {
+        world.found(3).await;
+        for at in [1, 2, 3] {
+            world.commit(at).await;
+        }
+        let held = world.machine(3).state;
+
+        for id in [1, 2, 3] {
+            world.kill(id).await;
+        }
+        for id in [3, 1, 2] {
+            world.start(id).await;
+        }
+        world.leader(&[1, 2, 3]).await;
+        world.commit(1).await;
+        world.level(&[1, 2, 3]).await;
+
+        let history = world.machine(2);
+        assert!(history.place.0 > 0 && history.state != held);
+    });
+}
+
+#[test]
+fn a_leader_that_is_cut_off_leads_no_more_and_commits_nothing() {
+    run(|world| async move {
+        let leader = world.found(3).await;
+        let others: Vec<_> = (1..=3).filter(|id| *id != leader).collect();
+        world.commit(leader).await;
+        let before = world.machine(leader).state;
+
+        world.cut(leader, true);
+        let lost = world.propose(leader);
+        let next = world.leader(&others).await;
+        world
+            .until("its own doubt", |machines| {
+                machines[&leader].leadership == Leadership::Nobody
+            })
+            .await;
+        assert_eq!(world.machine(leader).state, before);
+        world.commit(next).await;
+        let answer = world.answer(leader, lost).await;
+        world.cut(leader, false);
+        world.leader(&[1, 2, 3]).await;
+        world.commit(leader).await;
+        world.level(&[1, 2, 3]).await;
+
+        assert!(answer.is_err(), "{answer:?}");
+        assert_eq!(world.machine(leader).state, world.machine(next).state);
+    });
+}
+
+#[test]
+fn a_follower_that_is_cut_off_disturbs_nobody_when_it_is_back() {
+    run(|world| async move {
+        let leader = world.found(3).await;
+        let lonely = (1..=3).find(|id| *id != leader).expect("three");
+        let term = || {
+            world
+                .node(lonely)
+                .raft
+                .metrics()
+                .borrow()
+                .vote
+                .leader_id
+                .term
+        };
+
+        world.cut(lonely, true);
+        world
+            .until("its doubt", |machines| {
+                machines[&lonely].leadership == Leadership::Nobody
+            })
+            .await;
+        let before = term();
+        let alone = world.propose(lonely);
+        world.commit(leader).await;
+        // As long as several elections take.
+        let why = world.answer(lonely, alone).await;
+        let after = term();
+        world.cut(lonely, false);
+        let leads = world.leader(&[1, 2, 3]).await;
+        world.level(&[1, 2, 3]).await;
+
+        assert_eq!(why, Err(NotCommitted::NoLeader));
+        assert_eq!(
+            before, after,
+            "it stood for election, and would depose the leader"
+        );
+        assert_ne!(leads, lonely);
+    });
+}
+
+#[test]
+fn a_wiped_node_is_replaced_under_a_new_id() {
+    run(|world| async move {
+        let leader = world.found(3).await;
+        let wiped = (1..=3).find(|id| *id != leader).expect("three");
+        let other = 6 - leader - wiped;
+        world.commit(leader).await;
+        world.kill(wiped).await;
+
+        world.boot(7, &address(wiped)).await;
+        world.voters(7, &[leader, other, 7]).await;
+        world.leader(&[leader, other, 7]).await;
+        world.kill(leader).await;
+        world.leader(&[other, 7]).await;
+        world.commit(7).await;
+        world.level(&[other, 7]).await;
+
+        assert_eq!(world.machine(7).state, world.machine(other).state);
+    });
+}
+
+#[test]
+fn a_leader_that_is_taken_out_hands_over_before_and_who_is_gone_is_taken_out_by_anybody() {
+    run(|world| async move {
+        let leader = world.found(4).await;
+        let others: Vec<_> = (1..=4).filter(|id| *id != leader).collect();
+
+        let taken_out = world.node(leader).dismiss(NodeId(leader)).await;
+
+        assert!(taken_out.is_ok(), "{taken_out:?}");
+        world.voters(others[0], &others).await;
+        world.kill(leader).await;
+        let next = world.leader(&others).await;
+        let follows: Vec<_> = others.into_iter().filter(|id| *id != next).collect();
+        world.kill(follows[0]).await;
+        let taken_out = world.node(follows[1]).dismiss(NodeId(follows[0])).await;
+        assert!(taken_out.is_ok(), "{taken_out:?}");
+        world.voters(next, &[next, follows[1]]).await;
+        world.commit(follows[1]).await;
+    });
+}
+
+#[test]
+fn one_of_three_goes_on_alone_where_the_others_are_lost_and_new_ones_join_it() {
+    run(|world| async move {
+        let leader = world.found(3).await;
+        world.commit(leader).await;
+        world.level(&[1, 2, 3]).await;
+        let left = (1..=3).find(|id| *id != leader).expect("three");
+        let before = world.machine(left);
+        for lost in (1..=3).filter(|id| *id != left) {
+            world.kill(lost).await;
+        }
+
+        let resumed = world.node(left).begin_anew(&address(left)).await;
+
+        let resumed = resumed.expect("it holds a cluster");
+        assert!(resumed.place >= before.place.0, "{resumed:?}");
+        world.kill(left).await;
+        world.start(left).await;
+        world.leader(&[left]).await;
+        world.commit(left).await;
+        let after = world.machine(left);
+        assert_eq!(after.state.founding(), before.state.founding());
+        assert_eq!(after.state.generation(), resumed.generation);
+        assert!(after.place.0 > 1 << 32, "{:?}", after.place);
+        world.boot(7, &address(leader)).await;
+        world.voters(7, &[left, 7]).await;
+        world.commit(7).await;
+        world.level(&[left, 7]).await;
+        assert_eq!(world.machine(7).state, world.machine(left).state);
+    });
+}
+
+#[test]
+fn a_change_of_the_voters_that_was_left_halfway_is_finished_by_the_next_leader() {
+    run(|world| async move {
+        let leader = world.found(3).await;
+        let others: Vec<_> = (1..=3).filter(|id| *id != leader).collect();
+
+        world.boot(7, &address(7)).await;
+        world.halfway(others[0], 7).await;
+        world.kill(leader).await;
+        world.leader(&[others[0], others[1], 7]).await;
+
+        world.voters(7, &[1, 2, 3, 7]).await;
+        world.commit(7).await;
+    });
+}
+
+#[test]
+fn who_is_behind_what_is_kept_jumps_by_a_snapshot() {
+    run(|world| async move {
+        let leader = world.found(3).await;
+        let late = (1..=3).find(|id| *id != leader).expect("three");
+        world.cut(late, true);
+        for number in 0..4 {
+            // Together they are sent in several pieces.
+            let (name, value) = (format!("long-{number}"), "x".repeat(900 << 10));
+            let proposal = world.propose_value(&name, value, leader);
+            world
+                .answer(leader, proposal)
+                .await
+                .expect("a leader")
+                .expect("room");
+        }
+
+        let raft = world.node(leader).raft.clone();
+        let applied = raft
+            .metrics()
+            .borrow()
+            .last_applied
+            .expect("commands")
+            .index;
+        raft.trigger().snapshot().await.expect("a leader");
+        let mut metrics = raft.metrics();
+        let is_made = |index| move |snapshot: openraft::LogId<u64>| snapshot.index >= index;
+        let made = metrics.wait_for(|metrics| metrics.snapshot.is_some_and(is_made(applied)));
+        drop(made.await.expect("it runs"));
+        raft.trigger().purge_log(applied).await.expect("a leader");
+        let is_gone = metrics.wait_for(|metrics| metrics.purged.is_some_and(is_made(applied)));
+        drop(is_gone.await.expect("it runs"));
+        world.cut(late, false);
+        world.leader(&[1, 2, 3]).await;
+        world.commit(late).await;
+        world.level(&[1, 2, 3]).await;
+
+        assert_eq!(world.machine(late).jumps, 1);
+        assert_eq!(world.machine(late).state, world.machine(leader).state);
+    });
+}
+
+#[test]
+fn a_leader_that_steps_down_hands_over_what_was_committed() {
+    run(|world| async move {
+        let leader = world.found(3).await;
+        world.commit(leader).await;
+
+        world.node(leader).step_down().await;
+        world
+            .until("another leader", |machines| {
+                let mut others = machines.iter().filter(|(id, _)| **id != leader);
+                others.any(|(_, machine)| matches!(machine.leadership, Leadership::Leads { .. }))
+            })
+            .await;
+        let next = world.leader(&[1, 2, 3]).await;
+        world.commit(leader).await;
+        world.level(&[1, 2, 3]).await;
+
+        assert_ne!(next, leader);
+    });
+}
+
+#[test]
+fn a_slow_network_elects_and_commits_all_the_same() {
+    run(|world| async move {
+        world.slow(Duration::from_millis(15));
+        world.found(3).await;
+
+        for at in [1, 2, 3] {
+            world.commit(at).await;
+        }
+        world.level(&[1, 2, 3]).await;
+    });
+}
+
+#[test]
+fn nobody_begins_without_all_of_the_list_and_who_comes_late_joins() {
+    run(|world| async move {
+        world.give("prod", 3);
+        world.boot(2, &address(2)).await;
+        world.boot(3, &address(3)).await;
+        // As long as a cluster takes to begin.
+        let early = world.propose(3);
+        let answer = world.answer(3, early).await;
+        assert_eq!(answer, Err(NotCommitted::NoLeader));
+        assert!(world.node(2).is_empty() && world.node(3).is_empty());
+
+        world.boot(1, &address(1)).await;
+        world.leader(&[1, 2, 3]).await;
+        world.commit(3).await;
+        world.level(&[1, 2, 3]).await;
+
+        let cluster = world.machine(1).state.founding();
+        assert!(cluster.is_some());
+        assert_eq!(world.machine(3).state.founding(), cluster);
+    });
+}
+
+#[test]
+fn nodes_that_were_given_different_lists_or_names_begin_nothing() {
+    run(|world| async move {
+        world.give("prod", 3);
+        world.boot(1, &address(1)).await;
+        world.boot(2, &address(2)).await;
+        world.give("test", 3);
+        world.boot(3, &address(3)).await;
+
+        let early = world.propose(1);
+        let answer = world.answer(1, early).await;
+
+        assert_eq!(answer, Err(NotCommitted::NoLeader));
+        assert!([1, 2, 3].iter().all(|id| world.node(*id).is_empty()));
+    });
+}
+
+#[test]
+fn a_node_whose_disk_fails_says_so_and_the_others_go_on() {
+    run(|world| async move {
+        let leader = world.found(3).await;
+        let others: Vec<_> = (1..=3).filter(|id| *id != leader).collect();
+        world.commit(others[0]).await;
+        let health = world.node(leader).health();
+        assert!(health.is_ready(), "{health:?}");
+        assert_eq!((health.voters.len(), health.written), (3, health.applied));
+
+        world.node(leader).disk.close().await;
+        let lost = world.propose(leader);
+        let answer = world.answer(leader, lost).await;
+        let next = world.leader(&others).await;
+        world.commit(next).await;
+        let health = world.node(leader).health();
+        assert!(!health.is_ready(), "{health:?}");
+        let trouble = health.trouble.expect("it cannot write");
+        world.kill(leader).await;
+        world.start(leader).await;
+        world.leader(&[1, 2, 3]).await;
+        world.commit(leader).await;
+        world.level(&[1, 2, 3]).await;
+
+        assert!(answer.is_err(), "{answer:?}");
+        assert!(trouble.contains("raft.redb: closed"), "{trouble}");
+    });
+}
+
+#[test]
+fn a_network_that_loses_every_tenth_message_commits_all_the_same() {
+    run(|world| async move {
+        world.found(3).await;
+        world.lose(10);
+
+        let mut answers = Vec::new();
+        for at in [1, 2, 3].into_iter().cycle().take(12) {
+            let proposal = world.propose(at);
+            answers.push(world.answer(at, proposal).await);
+        }
+        world.lose(0);
+        world.leader(&[1, 2, 3]).await;
+        world.commit(1).await;
+        world.level(&[1, 2, 3]).await;
+
+        // Whoever took one may have been cut off before it answered; most are answered.
+        let taken = answers.iter().filter(|answer| answer.is_ok()).count();
+        assert!(taken >= 6, "{answers:?}");
+    });
+}

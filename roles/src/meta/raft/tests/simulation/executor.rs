@@ -1,0 +1,277 @@
+//! One thread with a clock of its own: which task runs next is drawn by seed, and time goes on only when nobody can run.
+//!
+//! Timers end one at a time, each when all that followed from the one before it is done. So no task ever has the choice between two things that
+//! are ready, which tokio's `select!` would make by chance; and as the next task is drawn, it does not count in which order tokio woke them.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::Future;
+use std::ops::Range;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
+
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+
+/// Whose tasks are neither frozen nor killed: the network, the disks and the test.
+pub(super) const WORLD: u64 = 0;
+
+/// More tasks and timers than this do not follow from one timer.
+const BORN_AT_ONCE_MAX: u64 = 10_000;
+
+thread_local! {
+    static RUNNING: RefCell<Option<Rc<Executor>>> = const { RefCell::new(None) };
+}
+
+type Ready = Arc<Mutex<BTreeSet<u64>>>;
+
+/// What runs the nodes of one simulation.
+pub(in crate::meta::raft::tests) struct Executor {
+    now: Cell<Duration>,
+    draws: RefCell<StdRng>,
+    /// How many tasks and timers there were, and how many when time last went on.
+    born: Cell<u64>,
+    born_before: Cell<u64>,
+    /// Whose task runs: what it begins belongs to the same node.
+    node: Cell<u64>,
+    tasks: RefCell<BTreeMap<u64, Task>>,
+    ready: Ready,
+    timers: RefCell<BTreeMap<(Duration, u64), Timer>>,
+    frozen: RefCell<BTreeSet<u64>>,
+}
+
+struct Task {
+    node: u64,
+    future: Pin<Box<dyn Future<Output = ()>>>,
+}
+
+struct Timer {
+    node: u64,
+    waker: Option<Waker>,
+}
+
+impl Executor {
+    pub(super) fn new(seed: u64) -> Rc<Self> {
+        Rc::new(Self {
+            now: Cell::default(),
+            draws: RefCell::new(StdRng::seed_from_u64(seed)),
+            born: Cell::default(),
+            born_before: Cell::default(),
+            node: Cell::new(WORLD),
+            tasks: RefCell::default(),
+            ready: Ready::default(),
+            timers: RefCell::default(),
+            frozen: RefCell::default(),
+        })
+    }
+
+    /// The one of this thread, if a simulation runs here.
+    pub(in crate::meta::raft::tests) fn running() -> Option<Rc<Self>> {
+        RUNNING.with_borrow(Clone::clone)
+    }
+
+    /// Runs until this task of the world has ended; `look` is called after each step of any task.
+    pub(super) fn run(
+        self: &Rc<Self>,
+        main: impl Future<Output = ()> + 'static,
+        mut look: impl FnMut(),
+    ) {
+        let _running = Running::begin(self);
+        let has_ended = Rc::new(Cell::new(false));
+        let ended = Rc::clone(&has_ended);
+        self.spawn_at(WORLD, async move {
+            main.await;
+            ended.set(true);
+        });
+        while !has_ended.get() {
+            if !self.step() {
+                self.end_timer();
+            }
+            look();
+        }
+        self.kill(|_| true);
+    }
+
+    /// Takes one task that can run a step further.
+    fn step(self: &Rc<Self>) -> bool {
+        let able: Vec<_> = {
+            let (mut ready, tasks) = (self.ready(), self.tasks.borrow());
+            // Who has ended may have been woken all the same.
+            ready.retain(|id| tasks.contains_key(id));
+            let is_able = |id: &&u64| !self.is_frozen(tasks[*id].node);
+            ready.iter().filter(is_able).copied().collect()
+        };
+        if able.is_empty() {
+            return false;
+        }
+        let id = able[self.below(able.len())];
+        self.ready().remove(&id);
+        let task = self.tasks.borrow_mut().remove(&id);
+        let mut task = task.expect("a task that is able to run");
+        self.node.set(task.node);
+        let ready = Arc::clone(&self.ready);
+        let waker = Waker::from(Arc::new(Woken { id, ready }));
+        if task
+            .future
+            .as_mut()
+            .poll(&mut Context::from_waker(&waker))
+            .is_pending()
+        {
+            self.tasks.borrow_mut().insert(id, task);
+        }
+        self.node.set(WORLD);
+        true
+    }
+
+    /// Lets time go on to the next timer of a node that is not frozen.
+    fn end_timer(&self) {
+        let mut timers = self.timers.borrow_mut();
+        let next = timers.iter().find(|(_, timer)| !self.is_frozen(timer.node));
+        let key = next
+            .map(|(key, _)| *key)
+            .expect("somebody waits for a time");
+        let timer = timers.remove(&key).expect("found a moment ago");
+        drop(timers);
+        self.now.set(self.now.get().max(key.0));
+        self.born_before.set(self.born.get());
+        if let Some(waker) = timer.waker {
+            waker.wake();
+        }
+    }
+
+    /// Begins a task of the node that runs.
+    pub(in crate::meta::raft::tests) fn spawn(&self, future: impl Future<Output = ()> + 'static) {
+        self.spawn_at(self.node.get(), future);
+    }
+
+    /// Begins a task of this node.
+    pub(super) fn spawn_at(&self, node: u64, future: impl Future<Output = ()> + 'static) {
+        let (id, future) = (self.number(), Box::pin(future));
+        self.tasks.borrow_mut().insert(id, Task { node, future });
+        self.ready().insert(id);
+    }
+
+    /// Ends all tasks of these nodes where they stand.
+    pub(super) fn kill(&self, is_killed: impl Fn(u64) -> bool) {
+        let killed: Vec<_> = {
+            let mut tasks = self.tasks.borrow_mut();
+            let killed = tasks.extract_if(.., |_, task| is_killed(task.node));
+            killed.collect()
+        };
+        // What they hold may wake or end others.
+        drop(killed);
+    }
+
+    /// Stops the tasks and timers of a node, or lets them go on.
+    pub(super) fn freeze(&self, node: u64, is_frozen: bool) {
+        let mut frozen = self.frozen.borrow_mut();
+        match is_frozen {
+            true => frozen.insert(node),
+            false => frozen.remove(&node),
+        };
+    }
+
+    fn is_frozen(&self, node: u64) -> bool {
+        self.frozen.borrow().contains(&node)
+    }
+
+    pub(in crate::meta::raft::tests) fn now(&self) -> Duration {
+        self.now.get()
+    }
+
+    /// Ends when its timer was the next, never by the clock alone.
+    pub(in crate::meta::raft::tests) fn sleep(self: Rc<Self>, duration: Duration) -> Sleep {
+        let key = (self.now() + duration, self.number());
+        let timer = Timer {
+            node: self.node.get(),
+            waker: None,
+        };
+        self.timers.borrow_mut().insert(key, timer);
+        Sleep(key, self)
+    }
+
+    pub(in crate::meta::raft::tests) fn draw(&self) -> u64 {
+        self.draws.borrow_mut().r#gen()
+    }
+
+    /// A number below this one.
+    pub(super) fn below(&self, end: usize) -> usize {
+        self.draws.borrow_mut().gen_range(0..end)
+    }
+
+    /// Whether something comes to pass that does so often in a thousand times.
+    pub(super) fn chance(&self, in_a_thousand: usize) -> bool {
+        self.below(1_000) < in_a_thousand
+    }
+
+    /// A time between these, in microseconds.
+    pub(super) fn time(&self, micros: Range<u64>) -> Duration {
+        Duration::from_micros(self.draws.borrow_mut().gen_range(micros))
+    }
+
+    fn number(&self) -> u64 {
+        let number = self.born.replace(self.born.get() + 1);
+        let at_once = number - self.born_before.get();
+        assert!(at_once < BORN_AT_ONCE_MAX, "somebody runs in circles");
+        number
+    }
+
+    fn ready(&self) -> std::sync::MutexGuard<'_, BTreeSet<u64>> {
+        self.ready.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A simulation has this thread for itself until it ends, also by a panic.
+struct Running;
+
+impl Running {
+    fn begin(executor: &Rc<Executor>) -> Self {
+        let former = RUNNING.replace(Some(Rc::clone(executor)));
+        assert!(former.is_none(), "two simulations on one thread");
+        Self
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        RUNNING.set(None);
+    }
+}
+
+struct Woken {
+    id: u64,
+    ready: Ready,
+}
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        let mut ready = self.ready.lock().unwrap_or_else(PoisonError::into_inner);
+        ready.insert(self.id);
+    }
+}
+
+pub(in crate::meta::raft::tests) struct Sleep((Duration, u64), Rc<Executor>);
+
+impl Future for Sleep {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        let Self(key, executor) = &*self;
+        match executor.timers.borrow_mut().get_mut(key) {
+            Some(timer) => {
+                timer.waker = Some(cx.waker().clone());
+                Poll::Pending
+            }
+            None => Poll::Ready(()),
+        }
+    }
+}
+
+impl Drop for Sleep {
+    fn drop(&mut self) {
+        self.1.timers.borrow_mut().remove(&self.0);
+    }
+}

@@ -1,0 +1,248 @@
+//! What operators set, on disk: it is there before they are told so, and after every restart.
+//!
+//! A log of commands behind the state before them, in one file. When the log has outgrown the state, the state after it takes the place of
+//! both.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
+use rollcall_core::meta::cluster::ClusterId;
+use rollcall_core::meta::{MetaCommand, MetaState};
+
+use crate::meta::database::{
+    ABOUT, FORMAT_KEY, Kind, OpenError, Opened, about, begin, decode, encode,
+};
+
+/// The file of one node.
+const KIND: Kind = Kind {
+    file: "operators.redb",
+    // The version of commands and of the state. Raised with every change of `MetaCommand` and `MetaState`.
+    format: 2,
+    // All its commands are in this one, and its state ends before the applications that are off.
+    oldest_format: FORMAT_BEFORE,
+    // It is read once and then written a little at a time.
+    cache_bytes: 1 << 20,
+    remedy: "the file holds the admin settings (persistent data, switches, blacklist, disabled clients); restore it from a backup, or move it \
+             away to start without them",
+};
+const FORMAT_BEFORE: u32 = 1;
+const COMMANDS: TableDefinition<u64, &[u8]> = TableDefinition::new("commands");
+/// The key of the state in what the file says about itself.
+const STATE_KEY: &str = "state";
+/// The key of the cluster whose state it is; without it, it is that of a node alone.
+const CLUSTER_KEY: &str = "cluster";
+/// Where it is kept if the state of a cluster takes its place.
+const ASIDE: &str = "alone.redb";
+/// A log shorter than this is kept, however small the state is.
+const LOG_BYTES_MIN: usize = 1 << 20;
+
+/// The file of one node. Every call blocks.
+#[derive(Debug)]
+pub(crate) struct Operators {
+    path: PathBuf,
+    /// `None` after a failure, until the next command opens it again.
+    database: Option<Database>,
+    next: u64,
+    log_bytes: usize,
+    state_bytes: usize,
+    /// There was no such file.
+    is_new: bool,
+    /// The cluster whose state it is, unless it is that of a node alone.
+    cluster: Option<ClusterId>,
+}
+
+/// A command that is not on disk. The registry goes on with what was set before.
+#[derive(Debug)]
+pub(crate) struct NotStored(String);
+
+impl fmt::Display for NotStored {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl Operators {
+    /// Opens the file in this directory, which is made if it is not there, and says what it holds.
+    pub(crate) fn open(directory: &Path) -> Result<(Self, MetaState), OpenError> {
+        let opened = KIND.open(directory, |write| {
+            write.open_table(COMMANDS)?;
+            Ok(())
+        })?;
+        let Opened {
+            path,
+            database,
+            is_new,
+            format,
+        } = opened;
+        let mut operators = Self {
+            path,
+            database: None,
+            next: 0,
+            log_bytes: 0,
+            state_bytes: 0,
+            is_new,
+            cluster: None,
+        };
+        let state = operators.load(&database, format)?;
+        operators.database = match format == KIND.format {
+            true => Some(database),
+            // A start needs no room: if there is none, the next command has to find it, and is told so.
+            false => operators.write_state(database, &state).ok(),
+        };
+        Ok((operators, state))
+    }
+
+    /// Whether the file was made by this start.
+    pub(crate) fn is_new(&self) -> bool {
+        self.is_new
+    }
+
+    /// The cluster whose state it is, unless it is that of a node alone.
+    pub(crate) fn cluster(&self) -> Option<ClusterId> {
+        self.cluster
+    }
+
+    /// Writes a state as a whole, which is that of this cluster, or of a node alone.
+    pub(crate) fn replace(
+        &mut self,
+        state: &MetaState,
+        cluster: Option<ClusterId>,
+    ) -> Result<(), NotStored> {
+        self.cluster = cluster;
+        let database = match self.database.take() {
+            Some(database) => Ok(database),
+            None => KIND.reopen(&self.path),
+        };
+        let written = database.and_then(|database| self.write_state(database, state));
+        self.is_written(written)
+    }
+
+    /// Keeps a copy of the file beside it, as what it holds is about to be replaced. Says where.
+    pub(crate) fn set_aside(&self) -> std::io::Result<PathBuf> {
+        let aside = self.path.with_extension(ASIDE);
+        std::fs::copy(&self.path, &aside)?;
+        Ok(aside)
+    }
+
+    fn load(&mut self, database: &Database, format: u32) -> Result<MetaState, OpenError> {
+        let held = read(database).map_err(|error| KIND.told(&self.path, error))?;
+        let damaged = |what: &str| KIND.damaged(&self.path, what);
+        let mut state = match &held.state {
+            Some(bytes) => decode_state(format, bytes)
+                .ok_or_else(|| damaged("the saved state cannot be decoded"))?,
+            None => MetaState::default(),
+        };
+        for (place, bytes) in &held.commands {
+            decode::<MetaCommand>(bytes)
+                .and_then(|command| state.apply(command).ok())
+                .ok_or_else(|| damaged(&format!("command {place} cannot be decoded")))?;
+        }
+        let cluster = held.cluster.and_then(|bytes| bytes.try_into().ok());
+        self.cluster = cluster.map(u64::from_le_bytes).map(ClusterId);
+        self.next = held.commands.last().map_or(0, |(place, _)| place + 1);
+        self.log_bytes = held.commands.iter().map(|(_, bytes)| bytes.len()).sum();
+        self.state_bytes = held.state.map_or(0, |bytes| bytes.len());
+        Ok(state)
+    }
+
+    /// Writes a command that leads to the state `after`; it is on the medium then.
+    pub(crate) fn record(
+        &mut self,
+        command: &MetaCommand,
+        after: &MetaState,
+    ) -> Result<(), NotStored> {
+        let written = match self.database.take() {
+            Some(database) => self.write(database, command, after),
+            // Whether the command that failed is in the file is not known: the state as a whole takes the place of both.
+            None => KIND
+                .reopen(&self.path)
+                .and_then(|database| self.write_state(database, after)),
+        };
+        self.is_written(written)
+    }
+
+    fn is_written(&mut self, written: Result<Database, redb::Error>) -> Result<(), NotStored> {
+        match written {
+            Ok(database) => {
+                self.database = Some(database);
+                Ok(())
+            }
+            Err(error) => Err(NotStored(format!(
+                "the change was not applied because it cannot be saved: {}: {error}",
+                self.path.display()
+            ))),
+        }
+    }
+
+    fn write(
+        &mut self,
+        database: Database,
+        command: &MetaCommand,
+        after: &MetaState,
+    ) -> Result<Database, redb::Error> {
+        let bytes = encode(command);
+        if self.log_bytes + bytes.len() > self.state_bytes.max(LOG_BYTES_MIN) {
+            return self.write_state(database, after);
+        }
+        let write = begin(&database)?;
+        write.open_table(COMMANDS)?.insert(self.next, &*bytes)?;
+        write.commit()?;
+        self.next += 1;
+        self.log_bytes += bytes.len();
+        Ok(database)
+    }
+
+    fn write_state(
+        &mut self,
+        database: Database,
+        state: &MetaState,
+    ) -> Result<Database, redb::Error> {
+        let bytes = encode(state);
+        let write = begin(&database)?;
+        let mut about = write.open_table(ABOUT)?;
+        about.insert(FORMAT_KEY, &KIND.format.to_le_bytes()[..])?;
+        about.insert(STATE_KEY, &*bytes)?;
+        match self.cluster {
+            Some(ClusterId(id)) => about.insert(CLUSTER_KEY, &id.to_le_bytes()[..])?,
+            None => about.remove(CLUSTER_KEY)?,
+        };
+        drop(about);
+        write.delete_table(COMMANDS)?;
+        write.open_table(COMMANDS)?;
+        write.commit()?;
+        (self.next, self.log_bytes, self.state_bytes) = (0, 0, bytes.len());
+        Ok(database)
+    }
+}
+
+/// What the file holds, as it is written there.
+struct Held {
+    state: Option<Vec<u8>>,
+    cluster: Option<Vec<u8>>,
+    commands: Vec<(u64, Vec<u8>)>,
+}
+
+fn read(database: &Database) -> Result<Held, redb::Error> {
+    let mut commands = Vec::new();
+    for command in database.begin_read()?.open_table(COMMANDS)?.iter()? {
+        let (place, bytes) = command?;
+        commands.push((place.value(), bytes.value().to_vec()));
+    }
+    Ok(Held {
+        state: about(database, STATE_KEY)?,
+        cluster: about(database, CLUSTER_KEY)?,
+        commands,
+    })
+}
+
+fn decode_state(format: u32, bytes: &[u8]) -> Option<MetaState> {
+    if format == FORMAT_BEFORE {
+        // The map that came to it, with nothing in it.
+        return decode(&[bytes, &0_u64.to_le_bytes()].concat());
+    }
+    decode(bytes)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,465 @@
+//! Restarts, damage and a full disk, with the real file.
+
+use std::fs;
+use std::net::IpAddr;
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+use std::sync::Arc;
+
+use rollcall_core::meta::{Blacklist, OffApp, OffClient, Switch};
+use rollcall_core::model::names::DataInfoId;
+use tempfile::TempDir;
+
+use super::*;
+use crate::meta::database::tests::Full;
+
+fn put(name: &str, version: i64, value: &str) -> MetaCommand {
+    MetaCommand::Put {
+        data_info_id: DataInfoId::new(name, "", ""),
+        version,
+        value: value.into(),
+    }
+}
+
+/// One command of each kind that format 1 had.
+fn every_kind_before() -> Vec<MetaCommand> {
+    let ip: IpAddr = "10.0.0.1".parse().expect("an address");
+    let client = OffClient {
+        ip,
+        publishers: true,
+        subscribers: false,
+    };
+    let blacklist = Blacklist {
+        publishers: [ip].into(),
+        ..Blacklist::default()
+    };
+    vec![
+        put("kept", 5, "value"),
+        put("removed", 6, "value"),
+        MetaCommand::Remove {
+            data_info_id: DataInfoId::new("removed", "", ""),
+            version: 7,
+        },
+        MetaCommand::Turn {
+            switch: Switch::StopPush,
+            on: true,
+            version: 1_000,
+        },
+        MetaCommand::Blacklist {
+            blacklist,
+            text: "{}".into(),
+            version: 1_001,
+        },
+        MetaCommand::ClientsOff(vec![client]),
+        MetaCommand::ClientsOpen(vec!["10.0.0.2".parse().expect("an address")]),
+        MetaCommand::Shutdown { requested: true },
+    ]
+}
+
+/// One command of each kind.
+fn every_kind() -> Vec<MetaCommand> {
+    let client = OffClient {
+        ip: "10.0.0.3".parse().expect("an address"),
+        publishers: false,
+        subscribers: true,
+    };
+    let off = |app: Option<&str>| OffApp {
+        app: app.map(Into::into),
+        client,
+    };
+    let mut commands = every_kind_before();
+    commands.extend([
+        MetaCommand::AppsOff(vec![off(Some("pay")), off(None)]),
+        MetaCommand::AppsOpen(vec![(
+            "10.0.0.4".parse().expect("an address"),
+            "pay".into(),
+        )]),
+    ]);
+    commands
+}
+
+/// The bytes of these commands, one after the other, and of the state behind them.
+fn written(commands: Vec<MetaCommand>) -> Vec<u8> {
+    let mut state = MetaState::default();
+    let mut written = Vec::new();
+    for command in commands {
+        written.extend(encode(&command));
+        state.apply(command).expect("a good command");
+    }
+    written.extend(encode(&state));
+    written
+}
+
+/// A file of another format, with such a state in it.
+fn disguise(database: &Database, format: u32, state: Option<&[u8]>) {
+    let write = begin(database).expect("a transaction");
+    let mut about = write.open_table(ABOUT).expect("a table");
+    about
+        .insert(FORMAT_KEY, &format.to_le_bytes()[..])
+        .expect("room");
+    if let Some(state) = state {
+        about.insert(STATE_KEY, state).expect("room");
+    }
+    drop(about);
+    write.commit().expect("room");
+}
+
+/// What the file says of its format.
+fn format_of(directory: impl AsRef<Path>) -> u32 {
+    let database = KIND
+        .reopen(&directory.as_ref().join(KIND.file))
+        .expect("sound");
+    let bytes = about(&database, FORMAT_KEY)
+        .expect("sound")
+        .expect("it says so");
+    u32::from_le_bytes(bytes.try_into().expect("four bytes"))
+}
+
+fn carry_out(operators: &mut Operators, state: &mut MetaState, command: MetaCommand) {
+    state.apply(command.clone()).expect("a good command");
+    operators.record(&command, state).expect("room");
+}
+
+fn reopened(directory: impl AsRef<Path>) -> MetaState {
+    Operators::open(directory.as_ref()).expect("sound").1
+}
+
+fn directory() -> TempDir {
+    tempfile::tempdir().expect("a temporary directory")
+}
+
+#[test]
+fn every_command_is_there_after_a_restart() {
+    let directory = directory();
+    let (mut operators, mut state) = Operators::open(directory.path()).expect("the first start");
+    assert_eq!(state, MetaState::default());
+
+    for command in every_kind() {
+        carry_out(&mut operators, &mut state, command);
+        // As a killed process leaves it: what is in the file now, without an orderly close.
+        let copy = self::directory();
+        fs::copy(operators.path.as_path(), copy.path().join(KIND.file)).expect("room");
+        assert_eq!(reopened(&copy), state);
+    }
+    drop(operators);
+
+    assert_eq!(reopened(&directory), state);
+}
+
+/// A file must stay readable: who changes how a command or the state is written raises `KIND.format`, reads the older one too, and writes here
+/// what is so now.
+#[test]
+fn the_format_is_what_it_was() {
+    let written = written(every_kind());
+
+    assert_eq!(
+        (KIND.format, written.len(), crc32fast::hash(&written)),
+        (2, 966, 1_448_796_005)
+    );
+}
+
+#[test]
+fn the_bytes_of_the_format_before_are_read() {
+    let directory = directory();
+    let mut state = MetaState::default();
+    for command in every_kind_before() {
+        state.apply(command).expect("a good command");
+    }
+
+    // What it wrote is what is written today, but for the map of nothing at the end.
+    let mut before = written(every_kind_before());
+    assert_eq!(before.split_off(before.len() - 8), [0; 8]);
+    assert_eq!(
+        (FORMAT_BEFORE, before.len(), crc32fast::hash(&before)),
+        (1, 811, 3_084_425_412)
+    );
+    let mut bytes = encode(&state);
+    bytes.truncate(bytes.len() - 8);
+    let (mut operators, _) = Operators::open(directory.path()).expect("the first start");
+    let database = operators.database.take().expect("open");
+    disguise(&database, FORMAT_BEFORE, Some(&bytes));
+    drop(database);
+
+    let (mut operators, held) = Operators::open(directory.path()).expect("a file from before");
+    assert_eq!(held, state);
+    for command in every_kind() {
+        // The values are as new as they can be: those two are refused.
+        if state.apply(command.clone()).is_ok() {
+            operators.record(&command, &state).expect("room");
+        }
+    }
+    drop(operators);
+    assert_eq!(
+        (format_of(&directory), reopened(&directory)),
+        (KIND.format, state)
+    );
+}
+
+#[test]
+fn a_file_of_the_build_before_is_gone_on_with() {
+    let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/golden/data");
+    for folder in ["stopped", "killed"] {
+        let directory = directory();
+        fs::copy(
+            kept.join(folder).join(KIND.file),
+            directory.path().join(KIND.file),
+        )
+        .expect("room");
+        assert_eq!(format_of(&directory), FORMAT_BEFORE);
+
+        let (operators, state) = Operators::open(directory.path()).expect("a file from before");
+        drop(operators);
+
+        let off: Vec<_> = state.clients_off().map(|it| it.client.ip).collect();
+        assert_eq!(off, [IpAddr::from([10, 0, 0, 7])]);
+        assert_eq!(state.apps_off().count(), 0);
+        let kept = state.provided(&DataInfoId::new("kept", "", ""));
+        assert!(kept.is_some_and(|kept| kept.value.is_some()));
+        assert_eq!(
+            (format_of(&directory), reopened(&directory)),
+            (KIND.format, state)
+        );
+    }
+}
+
+#[test]
+fn versions_only_grow_over_a_restart() {
+    let directory = directory();
+    let (mut operators, mut state) = Operators::open(directory.path()).expect("the first start");
+    for command in every_kind() {
+        carry_out(&mut operators, &mut state, command);
+    }
+    drop(operators);
+
+    let mut state = reopened(&directory);
+    let turned = state.apply(MetaCommand::Turn {
+        switch: Switch::StopPush,
+        on: false,
+        version: 1,
+    });
+    let opened = state.apply(MetaCommand::ClientsOpen(Vec::new()));
+
+    let version = |applied: Result<rollcall_core::meta::Applied, _>| applied.map(|it| it.version);
+    assert_eq!((version(turned), version(opened)), (Ok(1_001), Ok(5)));
+    assert!(state.apply(put("kept", 4, "old")).is_err());
+    assert!(state.apply(put("removed", 7, "old")).is_err());
+}
+
+#[test]
+fn a_long_log_gives_way_to_the_state() {
+    let directory = directory();
+    let (mut operators, mut state) = Operators::open(directory.path()).expect("the first start");
+    let value: Arc<str> = "x".repeat(100 << 10).into();
+
+    for version in 1..=100 {
+        carry_out(&mut operators, &mut state, put("a", version, &value));
+        assert!(operators.log_bytes <= LOG_BYTES_MIN);
+    }
+    let bytes = fs::metadata(&operators.path).expect("a file").len();
+    drop(operators);
+
+    assert!(bytes < 10 << 20, "{bytes} bytes for 10 MB of commands");
+    assert_eq!(reopened(&directory), state);
+}
+
+#[test]
+fn what_is_not_ours_is_refused_and_left_as_it_is() {
+    for content in [&b""[..], b"not a database", &[0; 1 << 16]] {
+        let directory = directory();
+        let path = directory.path().join(KIND.file);
+        fs::write(&path, content).expect("room");
+
+        let refused = Operators::open(directory.path()).expect_err("damaged");
+
+        let said = refused.to_string();
+        assert!(said.contains("operators.redb: damaged: "), "{said}");
+        assert!(said.contains("restore it from a backup"), "{said}");
+        assert_eq!(fs::read(&path).expect("still there"), content);
+    }
+}
+
+#[test]
+fn another_format_is_refused_by_its_number() {
+    let directory = directory();
+    let (operators, _) = Operators::open(directory.path()).expect("the first start");
+    let database = operators.database.expect("open");
+    disguise(&database, KIND.format + 1, None);
+    drop(database);
+
+    let refused = Operators::open(directory.path()).expect_err("a newer format");
+
+    assert!(
+        matches!(refused, OpenError::Format { found, .. } if found == KIND.format + 1),
+        "{refused}"
+    );
+    assert!(
+        refused
+            .to_string()
+            .contains("start the version that wrote it")
+    );
+}
+
+#[test]
+fn a_changed_byte_is_refused_or_changes_nothing() {
+    let directory = directory();
+    let (mut operators, mut state) = Operators::open(directory.path()).expect("the first start");
+    for command in every_kind() {
+        carry_out(&mut operators, &mut state, command);
+    }
+    drop(operators);
+    let path = directory.path().join(KIND.file);
+    let sound = fs::read(&path).expect("a file");
+
+    let mut refused = 0;
+    let used = sound.iter().enumerate().filter(|(_, byte)| **byte != 0);
+    for (place, _) in used.step_by(97) {
+        let mut damaged = sound.clone();
+        damaged[place] ^= 0x10;
+        fs::write(&path, &damaged).expect("room");
+        match Operators::open(directory.path()) {
+            Ok((_, held)) => assert_eq!(held, state, "byte {place}"),
+            Err(_) => refused += 1,
+        }
+    }
+
+    assert!(refused > 3, "{refused} of the changed bytes were in use");
+}
+
+#[test]
+fn a_damaged_header_or_a_wrong_file_length_is_refused_or_changes_nothing() {
+    const HEADER_BYTES: usize = 320;
+    let directory = directory();
+    let (mut operators, mut state) = Operators::open(directory.path()).expect("the first start");
+    for command in every_kind() {
+        carry_out(&mut operators, &mut state, command);
+    }
+    drop(operators);
+    let path = directory.path().join(KIND.file);
+    let intact = fs::read(&path).expect("a file");
+    let flipped = (0..HEADER_BYTES).map(|offset| {
+        let mut damaged = intact.clone();
+        damaged[offset] ^= 0xff;
+        (format!("byte {offset}"), damaged)
+    });
+    let whole = intact.len();
+    let lengths = [
+        1,
+        100,
+        HEADER_BYTES,
+        4_096,
+        8_192,
+        whole / 2,
+        whole - 1,
+        whole + 1,
+        2 * whole,
+    ];
+    let resized = lengths.into_iter().map(|length| {
+        let mut damaged = intact.clone();
+        damaged.resize(length, 0);
+        (format!("length {length}"), damaged)
+    });
+
+    for (what, damaged) in flipped.chain(resized) {
+        fs::write(&path, damaged).expect("room");
+        match Operators::open(directory.path()) {
+            Ok((_, held)) => assert_eq!(held, state, "{what}"),
+            Err(error) => assert!(error.to_string().contains(KIND.file), "{what}: {error}"),
+        }
+    }
+}
+
+#[test]
+fn a_changed_byte_behind_a_kill_loses_no_command_without_a_word() {
+    let directory = directory();
+    let (mut operators, mut state) = Operators::open(directory.path()).expect("the first start");
+    for command in every_kind() {
+        carry_out(&mut operators, &mut state, command);
+    }
+    let path = directory.path().join(KIND.file);
+    // As a killed process leaves it.
+    let killed = fs::read(&path).expect("a file");
+    drop(operators);
+
+    let used = killed.iter().enumerate().filter(|(_, byte)| **byte != 0);
+    for (place, _) in used.step_by(61) {
+        let mut damaged = killed.clone();
+        damaged[place] ^= 0x10;
+        fs::write(&path, &damaged).expect("room");
+        if let Ok((_, held)) = Operators::open(directory.path()) {
+            assert_eq!(held, state, "byte {place}");
+        }
+    }
+}
+
+#[test]
+fn the_file_is_for_its_user_only_and_no_pipe_is_waited_for() {
+    let directory = directory();
+    drop(Operators::open(directory.path()).expect("the first start"));
+    let path = directory.path().join(KIND.file);
+    let mode = fs::metadata(&path).expect("a file").permissions().mode();
+    assert_eq!(mode & 0o777, 0o600);
+
+    fs::remove_file(&path).expect("ours");
+    let made = Command::new("mkfifo").arg(&path).status();
+    assert!(made.expect("every host has it").success());
+
+    let refused = Operators::open(directory.path()).expect_err("a pipe");
+    assert!(
+        refused.to_string().contains("not a regular file"),
+        "{refused}"
+    );
+}
+
+#[test]
+#[ignore = "system tier: needs root to mount a file system"]
+fn a_file_from_before_needs_no_room_to_start() {
+    let disk = Full::mount();
+    let (mut operators, mut state) = Operators::open(disk.path()).expect("the first start");
+    let large = "x".repeat(1 << 20);
+    carry_out(&mut operators, &mut state, put("a", 1, &large[1 << 10..]));
+    let database = operators.database.take().expect("open");
+    disguise(&database, FORMAT_BEFORE, None);
+    drop(database);
+    disk.fill();
+
+    let (mut operators, held) = Operators::open(disk.path()).expect("a start on a full disk");
+    assert!(operators.database.is_none(), "there was no room");
+    assert_eq!((format_of(disk.path()), &held), (FORMAT_BEFORE, &state));
+    disk.free();
+    carry_out(&mut operators, &mut state, put("b", 1, "two"));
+    drop(operators);
+
+    assert_eq!(
+        (format_of(disk.path()), reopened(disk.path())),
+        (KIND.format, state)
+    );
+}
+
+#[test]
+#[ignore = "system tier: needs root to mount a file system"]
+fn a_full_disk_refuses_a_command_and_takes_it_when_there_is_room() {
+    let disk = Full::mount();
+    let (mut operators, mut state) = Operators::open(disk.path()).expect("the first start");
+    carry_out(&mut operators, &mut state, put("a", 1, "one"));
+    disk.fill();
+    let large = put("b", 1, &"x".repeat(2 << 20));
+    let mut after = state.clone();
+    after.apply(large.clone()).expect("a good command");
+
+    let refused = operators.record(&large, &after).expect_err("no room");
+    let again = operators.record(&large, &after).expect_err("no room");
+    drop(operators);
+    let (mut operators, held) = Operators::open(disk.path()).expect("a start on a full disk");
+    assert_eq!(held, state, "nothing was changed");
+    operators.record(&large, &after).expect_err("no room");
+    disk.free();
+    carry_out(&mut operators, &mut state, put("c", 1, "three"));
+    drop(operators);
+
+    for said in [refused.to_string(), again.to_string()] {
+        assert!(said.starts_with("the change was not applied"), "{said}");
+        assert!(said.contains("operators.redb"), "{said}");
+    }
+    let (_, held) = Operators::open(disk.path()).expect("sound");
+    assert_eq!(held, state, "without the command that was refused");
+}

@@ -1,0 +1,292 @@
+//! This node as one of several: its id, its door, the links that it keeps, its place among the members.
+
+mod clients;
+mod facts;
+mod following;
+mod inquiries;
+mod member;
+mod membership;
+mod messages;
+mod node_id;
+mod recent;
+mod service;
+mod slots;
+mod voters;
+
+use std::cell::OnceCell;
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use rollcall_core::cluster::link::{Advertised, Identity, Protocols, Purpose, Roles};
+use rollcall_core::meta::cluster::Node;
+use rollcall_core::meta::founding::Charter;
+use rollcall_io::executor::{self, RunningCore};
+use rollcall_io::links::{Door, LinkFacts, Links, Listener, Local, Service};
+use rollcall_io::tls::LinkTls;
+
+use crate::config::Config;
+use crate::meta::raft::{RaftFile, RaftPlan, RaftPort};
+use crate::node::control::Control;
+
+pub(crate) use member::Member;
+pub(crate) use node_id::NodeIdError;
+
+use clients::Clients;
+use following::Follower;
+use member::Source;
+use service::Desk;
+use slots::Slots;
+
+/// What a node needs to be one of several, before it speaks to anybody.
+pub(crate) struct Cluster {
+    local: Arc<Local>,
+    /// How it runs meta, if it does.
+    raft_plan: RaftPlan,
+    runs_meta: bool,
+    door: Vec<TcpListener>,
+    zone: String,
+    weight: u16,
+    copies: usize,
+    /// How long others have too few clients before some of this node's are asked to move.
+    balance_after: Duration,
+    raft: Option<RaftPort>,
+    /// The cores go on with all that their former lives had.
+    pub(crate) remembers: bool,
+}
+
+impl Cluster {
+    /// The node that the configuration and its data directory make, in this life of it.
+    pub(crate) fn new(
+        config: &Config,
+        directory: &Path,
+        (incarnation, cores): (u64, u16),
+        ((door, bolt), tls): ((Vec<TcpListener>, SocketAddr), Option<LinkTls>),
+    ) -> Result<Self, NodeIdError> {
+        let cluster = &config.cluster;
+        let told_to_clients = config
+            .serves_clients()
+            .then(|| told_to_clients(config, bolt));
+        if let Some(told) = &told_to_clients {
+            warn_of_loopback(config, told);
+        }
+        let own = cluster.own();
+        // Operators may have made it a meta node while it ran.
+        let runs_meta = own.is_some() || RaftFile::is_in(directory);
+        if runs_meta && own.is_none() {
+            tracing::info!(
+                target: "rollcall::cluster",
+                "this node was made a meta node at runtime; add it to [cluster] meta on all nodes"
+            );
+        }
+        let identity = Identity {
+            cluster: cluster.name().into(),
+            cluster_id: None,
+            generation: 0,
+            node: node_id::of(directory)?,
+            name: config.node.name().into(),
+            incarnation,
+            roles: Roles {
+                meta: runs_meta,
+                ..config.node.roles
+            },
+            protocols: Protocols::OURS,
+            advertised: Advertised {
+                links: cluster.advertised().into(),
+                clients: told_to_clients.map(Into::into),
+            },
+        };
+        let local = Local::new(identity, cluster.secret.clone(), tls);
+        Ok(Self {
+            raft_plan: RaftPlan {
+                local: Arc::clone(&local),
+                directory: directory.to_owned(),
+                charter: Charter::new(cluster.name(), cluster.listed()),
+                address: own.unwrap_or_else(|| cluster.advertised()),
+                others: cluster.others().collect(),
+                cpu: executor::spare_cpu(usize::from(cores), &executor::available_cpus()),
+            },
+            local,
+            runs_meta,
+            door,
+            zone: config.node.zone.clone(),
+            weight: cores,
+            copies: usize::from(cluster.copies),
+            balance_after: config.session.balance_after,
+            raft: None,
+            remembers: false,
+        })
+    }
+
+    /// What HTTP tells of it.
+    pub(crate) fn local(&self) -> &Arc<Local> {
+        &self.local
+    }
+
+    /// Starts the Raft core if this node runs meta, and waits until its file is read.
+    pub(crate) fn start_raft(&mut self) -> Result<Option<RunningCore>, String> {
+        if !self.runs_meta {
+            return Ok(None);
+        }
+        let plan = self.raft_plan.clone();
+        let (ready, readiness) = mpsc::sync_channel(1);
+        let (port, core) = RaftPort::start(plan, ready).map_err(|error| error.to_string())?;
+        let ended = || Err("the Raft thread exited during startup".to_owned());
+        readiness.recv().unwrap_or_else(|_| ended())?;
+        self.raft = Some(port);
+        Ok(Some(core))
+    }
+
+    /// Opens the door, dials the others and becomes a member, on the control executor. `was_alone` says whether what operators set here is of
+    /// a node alone.
+    pub(crate) fn start(self, control: &Rc<Control>, was_alone: bool) -> io::Result<Rc<Member>> {
+        let identity = self.local.identity();
+        for address in self.door.iter().filter_map(|door| door.local_addr().ok()) {
+            tracing::info!(target: "rollcall::cluster", protocol = "links", %address, "listening");
+        }
+        tracing::info!(
+            target: "rollcall::cluster",
+            cluster = &*identity.cluster,
+            node = format!("{:016x}", identity.node.0),
+            name = &*identity.name,
+            address = &*identity.advertised.links,
+            roles = %identity.roles,
+            others = self.raft_plan.others.join(","),
+            "starting in cluster mode"
+        );
+        let log: Box<dyn Listener> = Box::new(LinkLog);
+        let desk = Rc::new(Desk {
+            member: OnceCell::new(),
+        });
+        let suspects: Box<dyn Listener> = Box::new(Suspects(Rc::clone(&desk)));
+        let service = Rc::clone(&desk) as Rc<dyn Service>;
+        let links = Links::start(&self.local, Purpose::PRESENCE, service, vec![log, suspects])?;
+        let source = match self.raft {
+            Some(port) => Source::Raft(port),
+            None => Source::Links(Follower::start(links.clone())?),
+        };
+        let me = Node {
+            id: identity.node,
+            incarnation: identity.incarnation,
+            name: identity.name.into(),
+            roles: identity.roles,
+            advertised: identity.advertised,
+            zone: self.zone.into(),
+            weight: self.weight,
+            version: env!("CARGO_PKG_VERSION").into(),
+            remembers: self.remembers,
+        };
+        Door::open(&self.local, self.door)?;
+        let others = &self.raft_plan.others;
+        others.iter().for_each(|other| links.keep(other));
+        let clients = Clients::new(me.id, self.balance_after);
+        let member = Member::new(
+            self.local,
+            links,
+            (source, self.raft_plan),
+            control,
+            (me, was_alone),
+            (Slots::new(self.copies), clients),
+        );
+        let member = Rc::new(member);
+        // Nobody has asked yet.
+        let _ = desk.member.set(Rc::clone(&member));
+        member.run();
+        Ok(member)
+    }
+}
+
+/// Where clients reach this node.
+fn told_to_clients(config: &Config, bolt: SocketAddr) -> String {
+    match (&config.node.advertise, &config.cluster.advertise) {
+        (Some(advertise), _) => advertise.with_port(bolt.port()),
+        (None, _) if !bolt.ip().is_unspecified() => bolt.to_string(),
+        // Where other nodes reach it, clients do too.
+        (None, Some(advertise)) => advertise.without_port().with_port(bolt.port()),
+        (None, None) => {
+            let ip = config.cluster.listen.first().ip();
+            SocketAddr::new(ip, bolt.port()).to_string()
+        }
+    }
+}
+
+/// Clients of other nodes are told of this one, and may find themselves there.
+fn warn_of_loopback(config: &Config, told: &str) {
+    let leads_nowhere = told
+        .parse::<SocketAddr>()
+        .is_ok_and(|it| it.ip().is_loopback());
+    if leads_nowhere && !config.cluster.listen.is_loopback() {
+        tracing::warn!(
+            target: "rollcall::cluster",
+            told,
+            "this node advertises a loopback address, which remote clients cannot reach; \
+             set a reachable address with --bind, --listen or --advertise"
+        );
+    }
+}
+
+/// A line when a link comes or goes.
+struct LinkLog;
+
+impl Listener for LinkLog {
+    fn up(&self, link: &LinkFacts) {
+        let identity = &link.hello.identity;
+        tracing::info!(
+            target: "rollcall::cluster",
+            peer = &*identity.name,
+            node = format!("{:016x}", identity.node.0),
+            address = %link.address,
+            direction = link.direction.as_str(),
+            roles = %identity.roles,
+            "link up"
+        );
+    }
+
+    fn down(&self, link: &LinkFacts, why: &str) {
+        let identity = &link.hello.identity;
+        let direction = link.direction.as_str();
+        tracing::warn!(target: "rollcall::cluster", peer = &*identity.name, address = %link.address, direction, why, "link down");
+    }
+}
+
+/// Tells who has left its port.
+struct Suspects(Rc<Desk>);
+
+impl Listener for Suspects {
+    fn up(&self, link: &LinkFacts) {
+        if let Some(member) = self.0.member.get() {
+            member.trust(link.hello.identity.node);
+        }
+    }
+
+    fn down(&self, _: &LinkFacts, _: &str) {}
+
+    fn gone(&self, address: &str) {
+        if let Some(member) = self.0.member.get() {
+            member.suspect(address);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_are_told_an_address_that_leads_here() {
+        let mut config = Config::default();
+        config.cluster.listen = "10.0.0.1:9614".parse().expect("an address");
+        let told = |config: &Config, bolt: &str| told_to_clients(config, bolt.parse().expect(bolt));
+
+        assert_eq!(told(&config, "10.0.0.2:9600"), "10.0.0.2:9600");
+        assert_eq!(told(&config, "0.0.0.0:9600"), "10.0.0.1:9600");
+        assert_eq!(told(&config, "[::]:9600"), "10.0.0.1:9600");
+        config.cluster.advertise = Some("node-a.example".parse().expect("a name"));
+        assert_eq!(told(&config, "0.0.0.0:9600"), "node-a.example:9600");
+        config.node.advertise = Some("registry.example".parse().expect("a name"));
+        assert_eq!(told(&config, "10.0.0.2:9600"), "registry.example:9600");
+    }
+}

@@ -1,0 +1,221 @@
+//! A place among the members: this node joins, gets in step, says that it is there, and leaves; as leader it judges who else is.
+
+use std::rc::Rc;
+
+use rollcall_core::limits;
+use rollcall_core::meta::MetaState;
+use rollcall_core::meta::cluster::{ClusterCommand, ClusterRefusal};
+use rollcall_core::meta::consensus::Leadership;
+use rollcall_core::model::names::NodeId;
+use rollcall_io::clock::Clock;
+use rollcall_io::executor::rt;
+use rollcall_io::host;
+
+use super::member::Member;
+use super::messages::{RENEW, Renewal};
+use crate::meta::database::encode;
+
+impl Member {
+    /// This node leaves in order: it is listed no more, and comes back only as another process.
+    pub(crate) fn leave(self: &Rc<Self>) {
+        if self.is_leaving.replace(true) {
+            return;
+        }
+        let (id, incarnation) = {
+            let me = self.me.borrow();
+            (me.id, me.incarnation)
+        };
+        let member = Rc::clone(self);
+        rt::spawn(async move {
+            member
+                .propose(ClusterCommand::NodeLeft { id, incarnation })
+                .await;
+        });
+    }
+
+    /// Does what is due by what this node knows: whatever was told, and now and then.
+    pub(super) fn tend(self: &Rc<Self>) {
+        let (founding, generation) = {
+            let state = self.state();
+            (state.founding(), state.generation())
+        };
+        if let Some(founding) = founding {
+            let cluster = founding.cluster.0;
+            self.local.belongs_to(cluster, u64::from(generation));
+        }
+        if self.leadership.get() != Leadership::Nobody {
+            self.join();
+            self.get_in_step();
+        }
+        self.tend_slots();
+    }
+
+    pub(super) fn is_listed(&self) -> bool {
+        let (state, me) = (self.state.borrow(), self.me.borrow());
+        state.node(me.id).is_some_and(|listed| *listed == *me)
+    }
+
+    fn join(self: &Rc<Self>) {
+        if self.is_listed() || self.is_leaving.get() || self.is_joining.replace(true) {
+            return;
+        }
+        let member = Rc::clone(self);
+        rt::spawn(async move {
+            let me = member.me.borrow().clone();
+            let joined = member.propose(ClusterCommand::NodeJoined(me)).await;
+            member.is_joining.set(false);
+            match joined.outcome {
+                Ok(Err(ClusterRefusal::Ended { .. })) => {
+                    let life = host::random();
+                    tracing::warn!(
+                        target: "rollcall::cluster::membership",
+                        "the cluster declared this node dead; rejoining with a new incarnation"
+                    );
+                    {
+                        let mut me = member.me.borrow_mut();
+                        (me.incarnation, me.remembers) = (life, true);
+                    }
+                    member.local.lives_anew(life);
+                    member.tend();
+                }
+                Ok(Err(refused)) if !member.was_refused.replace(true) => {
+                    tracing::error!(target: "rollcall::cluster::membership", %refused, "the cluster refused this node; retrying");
+                }
+                // It asks again soon.
+                Ok(Ok(_) | Err(_)) | Err(_) => {}
+            }
+        });
+    }
+
+    fn get_in_step(self: &Rc<Self>) {
+        let is_founded = self.state.borrow().founding().is_some();
+        let is_member = is_founded && self.is_listed();
+        if self.is_in_step.get() || !is_member || self.is_adopting.get() {
+            return;
+        }
+        let Some(control) = self.control.upgrade() else {
+            return;
+        };
+        if self.was_alone.get() {
+            let alone = control.operators_data();
+            let nothing = MetaState::default();
+            let held = self.state.borrow().operators().clone();
+            if alone != nothing && held == nothing && self.can_be_adopted(&alone) {
+                return self.have_adopted(alone);
+            }
+            if alone != nothing && alone != held {
+                control.set_aside();
+            }
+            self.was_alone.set(false);
+        }
+        self.is_in_step.set(true);
+        tracing::info!(
+            target: "rollcall::cluster::membership",
+            epoch = self.state.borrow().epoch(),
+            "in sync with the cluster"
+        );
+        self.replace_at_cores();
+        self.wake();
+    }
+
+    fn can_be_adopted(&self, alone: &MetaState) -> bool {
+        let bytes = encode(alone).len();
+        if bytes > limits::ADOPTED_BYTES_MAX {
+            let max = limits::ADOPTED_BYTES_MAX;
+            tracing::error!(
+                target: "rollcall::cluster::membership",
+                bytes,
+                max,
+                "this node's standalone admin settings are too large to import into the cluster; apply them again"
+            );
+        }
+        bytes <= limits::ADOPTED_BYTES_MAX
+    }
+
+    fn have_adopted(self: &Rc<Self>, alone: MetaState) {
+        self.is_adopting.set(true);
+        let member = Rc::clone(self);
+        rt::spawn(async move {
+            let adopt = ClusterCommand::Adopt(Box::new(alone));
+            let outcome = member.propose(adopt).await.outcome;
+            member.is_adopting.set(false);
+            // If not, it looks again soon: the cluster may hold something by then.
+            if matches!(outcome, Ok(Ok(_))) {
+                tracing::info!(target: "rollcall::cluster::membership", "imported this node's standalone admin settings into the cluster");
+                member.tend();
+            }
+        });
+    }
+
+    /// Renews the lease of this node, or judges those of the others.
+    pub(super) async fn look_after(self: Rc<Self>) {
+        loop {
+            match self.leadership.get() {
+                Leadership::Nobody => {}
+                Leadership::Follows(leader) => {
+                    let renewal = Renewal {
+                        incarnation: self.me.borrow().incarnation,
+                        clients: self.clients.here(),
+                    };
+                    if !self.is_leaving.get() {
+                        // The next one comes soon.
+                        let _ = self.links.tell(leader, RENEW, &encode(&renewal));
+                    }
+                }
+                Leadership::Leads { term } => self.judge(term),
+            }
+            self.tend();
+            // Who waits in vain has asked anew meanwhile.
+            self.wake();
+            rt::beat(limits::LEASE_RENEW_EVERY).await;
+        }
+    }
+
+    /// Nobody listens any more at this address: whoever was there is gone, as far as this node is asked.
+    pub(super) fn suspect(&self, address: &str) {
+        let state = self.state.borrow();
+        let mut nodes = state.nodes();
+        if let Some(node) = nodes.find(|node| &*node.advertised.links == address) {
+            let (id, incarnation) = (node.id, node.incarnation);
+            self.leases.borrow_mut().suspect(id, incarnation);
+        }
+    }
+
+    /// A link to this node is up.
+    pub(super) fn trust(&self, node: NodeId) {
+        self.leases.borrow_mut().trust(node);
+    }
+
+    fn judge(self: &Rc<Self>, term: u64) {
+        if self.is_judging.get() {
+            return;
+        }
+        let gone = {
+            let (state, me) = (self.state.borrow(), self.me.borrow());
+            let others = state.nodes().filter(|node| node.id != me.id);
+            let now = Clock::monotonic();
+            self.leases.borrow_mut().judge(now, term, others)
+        };
+        if gone.is_empty() {
+            return;
+        }
+        self.is_judging.set(true);
+        let member = Rc::clone(self);
+        rt::spawn(async move {
+            for (id, incarnation) in gone {
+                let listed = member.state().node(id).cloned();
+                tracing::warn!(
+                    target: "rollcall::cluster::membership",
+                    node = format!("{:016x}", id.0),
+                    name = listed.as_ref().map(|node| &*node.name),
+                    address = listed.as_ref().map(|node| &*node.advertised.links),
+                    "node is unresponsive; removing it from the cluster"
+                );
+                member
+                    .propose(ClusterCommand::NodeLeft { id, incarnation })
+                    .await;
+            }
+            member.is_judging.set(false);
+        });
+    }
+}

@@ -1,0 +1,87 @@
+//! The id of a node: drawn once, kept in its data directory for ever. An empty directory is a new node.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use rollcall_core::model::names::NodeId;
+use rollcall_io::file::{read_if_there, refuse_irregular, replace};
+use rollcall_io::host::random_bytes;
+
+/// The file: the id and its checksum, in hexadecimal digits.
+const FILE: &str = "node";
+
+/// Why a node does not know its id.
+#[derive(Debug)]
+pub(crate) struct NodeIdError {
+    file: PathBuf,
+    why: String,
+}
+
+impl fmt::Display for NodeIdError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { file, why } = self;
+        let file = file.display();
+        write!(
+            f,
+            "the node id file {file} {why}; restore the file, or remove it to join as a new node"
+        )
+    }
+}
+
+/// The id that lies in `directory`. One is drawn, and on the medium before anybody is told, where none is.
+pub(super) fn of(directory: &Path) -> Result<NodeId, NodeIdError> {
+    let file = directory.join(FILE);
+    let wrong = |why: String| NodeIdError {
+        file: file.clone(),
+        why,
+    };
+    let said = refuse_irregular(&file).and_then(|()| read_if_there(&file));
+    let said = said.map_err(|error| wrong(format!("cannot be read: {error}")))?;
+    if let Some(said) = said {
+        return parse(&said).ok_or_else(|| wrong("is damaged".to_owned()));
+    }
+    let node = NodeId((u64::from_le_bytes(random_bytes()) >> 1).max(1));
+    let written = replace(&file, text(node).as_bytes());
+    written.map_err(|error| wrong(format!("cannot be written: {error}")))?;
+    Ok(node)
+}
+
+fn text(node: NodeId) -> String {
+    let id = format!("{:016x}", node.0);
+    format!("{id} {:08x}\n", crc32fast::hash(id.as_bytes()))
+}
+
+fn parse(said: &[u8]) -> Option<NodeId> {
+    let id = std::str::from_utf8(said.get(..16)?).ok()?;
+    let node = NodeId(u64::from_str_radix(id, 16).ok()?);
+    (text(node).as_bytes() == said).then_some(node)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_id_stays_with_its_directory_and_a_damaged_one_is_refused() {
+        let [one, other] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary folder"));
+        let id = of(one.path()).expect("a folder of ours");
+
+        assert_eq!(of(one.path()).expect("written"), id);
+        assert_ne!(of(other.path()).expect("a folder of ours"), id);
+        assert!(id.0 > 0 && id.0 < 1 << 63);
+        let file = one.path().join(FILE);
+        let sound = std::fs::read(&file).expect("written");
+        for bit in 0..sound.len() * 8 {
+            let mut damaged = sound.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            std::fs::write(&file, damaged).expect("a folder of ours");
+            assert!(of(one.path()).is_err(), "bit {bit}");
+        }
+        std::fs::write(&file, &sound[..20]).expect("a folder of ours");
+        let refused = of(one.path()).expect_err("cut").to_string();
+        assert!(
+            refused.contains("is damaged; restore the file"),
+            "{refused}"
+        );
+    }
+}

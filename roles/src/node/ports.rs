@@ -1,0 +1,296 @@
+//! Everything that a node listens on, bound before anything starts.
+
+use std::fmt;
+use std::io::{self, ErrorKind};
+use std::net::{Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
+
+use rollcall_io::desk::Sockets;
+use rollcall_io::http::{HttpListener, Passage};
+use rollcall_io::listener::{self, ListenError, Listening};
+
+use crate::admin::Role;
+use crate::config::{Config, Listen, ListenOrOff};
+use crate::runtime::tls::Tls;
+use crate::session::nacos;
+
+/// How often another port is tried where the system chose one that is taken at the second address.
+const CHOICES: usize = 16;
+
+/// The ports of a node.
+pub(crate) struct Ports {
+    /// Where clients connect; the first is the one that they are told.
+    pub(crate) bolt: Vec<SocketAddr>,
+    /// Where those of other protocols come, with its name; not where that is off, or a port is taken.
+    pub(crate) others: Vec<(&'static str, SocketAddr)>,
+    /// The listeners of each core.
+    pub(crate) clients: Vec<ForClients>,
+    /// What speaks HTTP, for each role.
+    pub(crate) http: Vec<(Role, Vec<HttpListener>)>,
+    /// Leads from the operators' port to the core that answers clients over HTTP, if one does.
+    pub(crate) to_clients: Option<Passage>,
+    /// Where other nodes connect; nowhere for a node that is alone.
+    pub(crate) links: Option<Vec<TcpListener>>,
+    /// What clients may or must speak there.
+    pub(crate) tls: Tls,
+}
+
+/// Where the clients of one core arrive.
+#[derive(Debug, Default)]
+pub(crate) struct ForClients {
+    pub(crate) bolt: Vec<TcpListener>,
+    pub(crate) nacos: nacos::Listeners,
+    pub(crate) dns: Sockets,
+}
+
+/// A port that cannot be listened on, and what to do.
+#[derive(Debug)]
+pub(crate) struct NotBound(String);
+
+impl fmt::Display for NotBound {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl Ports {
+    /// Takes all ports, or none.
+    pub(crate) fn bind(config: &Config, cores: usize) -> Result<Self, NotBound> {
+        let tls = Tls::read(&config.tls).map_err(|error| NotBound(error.to_string()))?;
+        let bolt = bind_shared(config.session.listen, cores)?;
+        let links = config.cluster.is_on().then_some(config.cluster.listen);
+        let links = links.map(|listen| bind_shared(listen, 1)).transpose()?;
+        let roles = [
+            (Role::Session, config.session.http),
+            (Role::Meta, config.meta.http),
+            (Role::Data, config.data.http),
+        ];
+        let mut http = Vec::new();
+        for (role, listen) in roles {
+            let bound = bind_both(listen, bind_http, |bound| bound.local_addr().port())?;
+            let bound = bound.into_iter().map(|port| port.with_tls(tls.http()));
+            http.push((role, bound.collect()));
+        }
+        let bind_grpc = |listen| bind_shared(listen, cores);
+        let bind_http_too = |listen| {
+            let bound = bind_both(listen, bind_http, |bound| bound.local_addr().port());
+            bound.map_err(NotBound::from)
+        };
+        let grpc = unless_taken("[nacos] grpc", config.nacos.grpc, bind_grpc);
+        let of_nacos = unless_taken("[nacos] http", config.nacos.http, bind_http_too).into_iter();
+        let of_nacos = of_nacos.map(|port| port.with_tls(tls.nacos_http()));
+        let mut of_nacos: Vec<_> = of_nacos.collect();
+        let bind_questions = |listen| {
+            let bind = |address| Questions::bind(address, cores);
+            let bound = bind_both(listen, bind, |bound| bound.streams.address.port());
+            bound.map_err(|error| NotBound(error.to_string()))
+        };
+        let dns = unless_taken("[dns] listen", config.dns.listen, bind_questions);
+        let addresses = of_nacos.iter().map(HttpListener::local_addr);
+        let addresses = addresses.chain(grpc.iter().map(|bound| bound.address));
+        let addresses = addresses.map(|address| ("nacos", address));
+        let passage = Passage::new().map_err(|error| NotBound(error.to_string()))?;
+        let [to_clients, from_operators] = passage;
+        let mut from_operators = Some(from_operators);
+        let of_dns = dns.iter().map(|bound| ("dns", bound.streams.address));
+        Ok(Self {
+            others: addresses.chain(of_dns).collect(),
+            bolt: bolt.iter().map(|bound| bound.address).collect(),
+            clients: by_core(bolt, cores)
+                .into_iter()
+                .zip(by_core(grpc, cores))
+                .zip(Questions::by_core(dns, cores))
+                .map(|((bolt, grpc), dns)| {
+                    // All to the first core.
+                    let http = std::mem::take(&mut of_nacos);
+                    let from_operators = from_operators.take();
+                    let nacos = nacos::Listeners {
+                        grpc,
+                        http,
+                        from_operators,
+                    };
+                    ForClients { bolt, nacos, dns }
+                })
+                .collect(),
+            http,
+            tls,
+            to_clients: Some(to_clients),
+            links: links.map(|bound| by_core(bound, 1).into_iter().flatten().collect()),
+        })
+    }
+
+    /// Nobody listens any more where clients come.
+    pub(crate) fn close_to_clients(&mut self) {
+        self.clients.fill_with(ForClients::default);
+        self.to_clients = None;
+    }
+
+    /// The port at which operators ask about clients.
+    pub(crate) fn of_operators(&self) -> u16 {
+        let of_sessions = self.http.iter().find(|(role, _)| *role == Role::Session);
+        let listener = of_sessions.and_then(|(_, listeners)| listeners.first());
+        listener.map_or(0, |listener| listener.local_addr().port())
+    }
+}
+
+/// Where whoever looks for services by DNS asks: by datagrams, and by connections at the same number.
+struct Questions {
+    datagrams: Vec<UdpSocket>,
+    streams: Listening,
+}
+
+impl Questions {
+    fn bind(address: SocketAddr, cores: usize) -> Result<Self, ListenError> {
+        let streams = listener::bind_all(address, cores)?;
+        let datagrams = listener::bind_datagrams(streams.address, cores)?;
+        Ok(Self { datagrams, streams })
+    }
+
+    /// Each core has one socket of each kind and address.
+    fn by_core(bound: Vec<Self>, cores: usize) -> Vec<Sockets> {
+        let mut by_core: Vec<_> = (0..cores).map(|_| Sockets::default()).collect();
+        for Self { datagrams, streams } in bound {
+            let pairs = datagrams.into_iter().zip(streams.listeners);
+            for (core, (datagrams, streams)) in by_core.iter_mut().zip(pairs) {
+                core.datagrams.push(datagrams);
+                core.streams.push(streams);
+            }
+        }
+        by_core
+    }
+}
+
+/// Where another server has the port, its clients are not ours: that is no reason not to start.
+fn unless_taken<T>(
+    key: &str,
+    listen: ListenOrOff,
+    bind: impl Fn(Listen) -> Result<Vec<T>, NotBound>,
+) -> Vec<T> {
+    let ListenOrOff::At(listen) = listen else {
+        return Vec::new();
+    };
+    bind(listen).unwrap_or_else(|reason| {
+        tracing::warn!(target: "rollcall::ports", %reason, "starting without this listener; set {key} to a free port, or to \"off\"");
+        Vec::new()
+    })
+}
+
+/// Binds a port with a socket for each of so many executors.
+fn bind_shared(listen: Listen, executors: usize) -> Result<Vec<Listening>, NotBound> {
+    let bind = |address| listener::bind_all(address, executors);
+    let bound = bind_both(listen, bind, |bound| bound.address.port());
+    bound.map_err(|error| NotBound(error.to_string()))
+}
+
+fn bind_http(address: SocketAddr) -> Result<HttpListener, NotBoundHttp> {
+    HttpListener::bind(address).map_err(|error| NotBoundHttp { address, error })
+}
+
+#[derive(Debug)]
+struct NotBoundHttp {
+    address: SocketAddr,
+    error: io::Error,
+}
+
+impl From<NotBoundHttp> for NotBound {
+    fn from(NotBoundHttp { address, error }: NotBoundHttp) -> Self {
+        Self(format!(
+            "cannot listen on {address}: {error}; stop the process that uses the port, or configure another port"
+        ))
+    }
+}
+
+/// Whether another port might be had.
+trait IsInUse {
+    fn is_in_use(&self) -> bool;
+}
+
+impl IsInUse for NotBoundHttp {
+    fn is_in_use(&self) -> bool {
+        self.error.kind() == ErrorKind::AddrInUse
+    }
+}
+
+impl IsInUse for ListenError {
+    fn is_in_use(&self) -> bool {
+        matches!(self, Self::InUse { .. })
+    }
+}
+
+/// Binds where `listen` says: one address, or both loopbacks on the same port if this host has both.
+fn bind_both<T, E: IsInUse>(
+    listen: Listen,
+    bind: impl Fn(SocketAddr) -> Result<T, E>,
+    port: impl Fn(&T) -> u16,
+) -> Result<Vec<T>, E> {
+    let mut choices = 0;
+    loop {
+        choices += 1;
+        let first = bind(listen.first())?;
+        let second = listen.second(port(&first)).filter(|_| has_ipv6_loopback());
+        match second.map(&bind).transpose() {
+            Ok(second) => return Ok([first].into_iter().chain(second).collect()),
+            Err(error) if error.is_in_use() && listen.port() == 0 && choices < CHOICES => {}
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+fn has_ipv6_loopback() -> bool {
+    UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok()
+}
+
+/// Each core has one listener of every address.
+fn by_core(bound: Vec<Listening>, cores: usize) -> Vec<Vec<TcpListener>> {
+    let mut by_core: Vec<Vec<TcpListener>> = (0..cores).map(|_| Vec::new()).collect();
+    for Listening { listeners, .. } in bound {
+        for (core, listener) in by_core.iter_mut().zip(listeners) {
+            core.push(listener);
+        }
+    }
+    by_core
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_for_this_host_answers_both_loopbacks_on_one_number() {
+        let config = Config::load(
+            None,
+            [
+                (
+                    "ROLLCALL__SESSION__LISTEN".to_owned(),
+                    "localhost:0".to_owned(),
+                ),
+                (
+                    "ROLLCALL__SESSION__HTTP".to_owned(),
+                    "localhost:0".to_owned(),
+                ),
+                ("ROLLCALL__META__HTTP".to_owned(), "127.0.0.1:0".to_owned()),
+                ("ROLLCALL__DATA__HTTP".to_owned(), "127.0.0.1:0".to_owned()),
+                ("ROLLCALL__NACOS__GRPC".to_owned(), "off".to_owned()),
+                ("ROLLCALL__NACOS__HTTP".to_owned(), "off".to_owned()),
+                ("ROLLCALL__DNS__LISTEN".to_owned(), "off".to_owned()),
+            ],
+            [],
+        );
+
+        let ports = Ports::bind(&config.expect("valid"), 2).expect("free ports");
+
+        let addresses = if has_ipv6_loopback() { 2 } else { 1 };
+        assert_eq!(ports.bolt.len(), addresses);
+        assert!(
+            ports
+                .bolt
+                .iter()
+                .all(|bolt| bolt.port() == ports.bolt[0].port())
+        );
+        let mut cores = ports.clients.iter();
+        assert!(cores.all(|core| core.bolt.len() == addresses));
+        assert_eq!(ports.http[0].1.len(), addresses);
+        for bolt in &ports.bolt {
+            std::net::TcpStream::connect(bolt).expect("it listens");
+        }
+    }
+}

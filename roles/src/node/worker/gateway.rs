@@ -1,0 +1,194 @@
+//! The connections of a core that do not come through its own ring: those of Nacos clients, and its own to other data centers.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use rollcall_core::auth::{Key, Loss};
+use rollcall_core::data;
+use rollcall_core::meta::centers::Center;
+use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId};
+use rollcall_core::protocol::nacos::Settings;
+use rollcall_core::session::answer::{Answer, ReplyTo};
+use rollcall_core::session::{Effect, Event};
+use rollcall_io::net::{EndedBy, Reason, Service};
+
+use crate::session::bolt::Roles;
+use crate::session::bolt::framing::Bolt;
+use crate::session::nacos::Heard;
+use crate::session::nacos::persistent::is_of_nacos;
+
+use super::Driver;
+
+impl Driver {
+    /// Takes up what they say.
+    pub(super) fn hear_foreign(&mut self) -> bool {
+        self.nacos.look(self.roles.machines.now.monotonic);
+        if self.nacos.is_quiet() || !self.mesh.has_room() {
+            return false;
+        }
+        let nacos = Rc::clone(&self.nacos);
+        for message in nacos.take_for_control() {
+            self.tell_control(message);
+        }
+        for service in nacos.take_renewed() {
+            self.roles.machines.tell_data(data::Event::Renew(service));
+        }
+        for connection in nacos.take_unheard() {
+            nacos.hear(&connection, |heard| self.roles.hear(connection.id, heard));
+        }
+        true
+    }
+
+    /// Answers those who ask by DNS.
+    pub(super) fn hear_questions(&mut self) -> bool {
+        let now = self.roles.machines.now.monotonic;
+        let dns = self.dns.as_ref();
+        dns.is_some_and(|dns| {
+            dns.look(now);
+            dns.serve(now)
+        })
+    }
+
+    /// Takes up what other data centers tell.
+    pub(super) fn hear_centers(&mut self) -> bool {
+        if self.centers.is_quiet() || !self.mesh.has_room() {
+            return false;
+        }
+        for told in self.centers.take() {
+            self.roles.machines.hear(Event::FromCenter(told));
+        }
+        true
+    }
+
+    /// Operators have stored another value there, or any.
+    pub(super) fn follow_stored(&mut self, stored: Option<&DataInfoId>) {
+        if stored.is_none_or(Center::is_stored_as) {
+            self.follow_centers();
+        }
+        if stored.is_none_or(Key::is_stored_as) {
+            self.follow_keys(stored);
+        }
+        if let Some(service) = stored.and_then(Settings::service) {
+            self.nacos.renew_later(service);
+        }
+        self.keep_persistent(stored);
+    }
+
+    /// These are the keys from here on. Whoever may do less by that is to come again and be judged anew; what it publishes awaits it, unless it may
+    /// publish nothing any more.
+    pub(super) fn follow_keys(&mut self, stored: Option<&DataInfoId>) {
+        let keys = Rc::clone(self.nacos.keys());
+        let operators = self.roles.machines.session().operators();
+        let former = keys.borrow_mut().read(operators);
+        if stored.is_none() {
+            return;
+        }
+        // Many connections come by few keys.
+        let mut losses = BTreeMap::new();
+        for id in self.open_connections() {
+            let who = match id.is_foreign() {
+                true => self.nacos.who(id),
+                false => self.roles.rights.who(id).map(Box::from),
+            };
+            let loss = losses.entry(who).or_insert_with_key(|who| {
+                let keys = keys.borrow();
+                keys.loss(&former, who.as_deref())
+            });
+            match loss {
+                Loss::Nothing => {}
+                Loss::Something => self.close(id, EndedBy::Operator),
+                Loss::Publishing => self.close(id, EndedBy::Us(Reason::NoRight)),
+            }
+        }
+    }
+
+    /// These are the other data centers that operators have named.
+    pub(super) fn follow_centers(&mut self) {
+        let operators = self.roles.machines.session().operators();
+        self.centers.be(Center::all(operators));
+    }
+
+    /// What clients of Nacos have stored may be another: what stands there, or all of it.
+    pub(super) fn keep_persistent(&mut self, stored: Option<&DataInfoId>) {
+        let operators = self.roles.machines.session().operators();
+        match stored {
+            _ if self.core != CoreId(0) => {}
+            Some(id) if is_of_nacos(id) => self.nacos.follow_stored(id, operators),
+            Some(_) => {}
+            None => self.nacos.follow_all_stored(operators),
+        }
+    }
+
+    /// Carries out what the session wants, of whichever connection.
+    pub(super) fn perform_one(&mut self, effect: Effect) {
+        match effect.connect_id() {
+            None => match effect {
+                Effect::Follow {
+                    center,
+                    data_info_id,
+                } => self.centers.follow(&center, data_info_id),
+                Effect::Unfollow {
+                    center,
+                    data_info_id,
+                } => self.centers.unfollow(&center, &data_info_id),
+                effect => self.roles.perform(effect, &mut self.net, &mut self.mesh),
+            },
+            Some(id) if id.is_foreign() => {
+                if let Effect::Answer {
+                    answer: Answer::Refused(refused),
+                    ..
+                } = &effect
+                {
+                    self.roles.tell_refused(id, refused);
+                }
+                self.nacos.perform(effect, self.roles.machines.session());
+            }
+            Some(_) => self.roles.perform(effect, &mut self.net, &mut self.mesh),
+        }
+    }
+
+    pub(super) fn close(&mut self, id: ConnectId, ended_by: EndedBy) {
+        match id.is_foreign() {
+            true => self.nacos.close(id, ended_by),
+            false => self.net.close(id, ended_by),
+        }
+    }
+
+    pub(super) fn open_connections(&self) -> Vec<ConnectId> {
+        let foreign = self.nacos.open_connections();
+        self.net.open_connections().chain(foreign).collect()
+    }
+}
+
+impl Roles {
+    /// Hears this, unless it needs credit that is not there: then it is to be offered again when the session says so.
+    fn hear(&mut self, connect_id: ConnectId, heard: Heard) -> Result<(), Heard> {
+        match heard {
+            Heard::Opened { peer, local } => {
+                Service::<Bolt>::opened(self, connect_id, peer, local);
+            }
+            Heard::Asked { number, request } => {
+                if let Some(service) = request.data_info_id()
+                    && !self.machines.admit(connect_id, service)
+                {
+                    return Err(Heard::Asked { number, request });
+                }
+                let reply_to = ReplyTo::number(number);
+                self.machines.hear(Event::Asked {
+                    connect_id,
+                    reply_to,
+                    request,
+                });
+            }
+            Heard::Acknowledged { number, is_taken } => self.machines.hear(Event::Acknowledged {
+                connect_id,
+                request_id: number,
+                delivered: is_taken,
+            }),
+            Heard::Sent(number) => Service::<Bolt>::sent(self, connect_id, number),
+            Heard::Writable => Service::<Bolt>::writable(self, connect_id),
+            Heard::Closed(ended_by) => Service::<Bolt>::closed(self, connect_id, ended_by),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,79 @@
+//! What a core says of itself: one answer in a turn, after all that clients wait for is on its way.
+
+use rollcall_core::model::names::ConnectId;
+use rollcall_core::query::{Answer, Query};
+use rollcall_core::session::questions::Facts;
+use rollcall_core::stats::Stats;
+use rollcall_io::clock::Clock;
+
+use crate::runtime::messages::ToControl;
+
+use super::{Driver, place};
+
+impl Driver {
+    /// Answers one question, after all that clients wait for is on its way: who asks waits for clients, not they for who asks.
+    pub(super) fn answer_one(&mut self) -> bool {
+        let Some((ticket, query)) = self.questions.next() else {
+            return false;
+        };
+        let answer = self.answer(&query);
+        self.tell_control(ToControl::Answered(ticket, answer));
+        self.mesh.flush();
+        true
+    }
+
+    fn answer(&mut self, query: &Query) -> Answer {
+        let Self {
+            net, nacos, roles, ..
+        } = self;
+        if *query == Query::Stats {
+            return Answer::Stats(Box::new(self.stats()));
+        }
+        if let Query::Busiest { named } = query {
+            let now = roles.machines.now.monotonic;
+            return Answer::Busiest(roles.machines.data.busiest(now, named));
+        }
+        if let Some(answer) = roles.machines.data.answer(query) {
+            return answer;
+        }
+        let net = std::cell::RefCell::new(net);
+        let facts = |connect_id: ConnectId| {
+            if connect_id.is_foreign() {
+                return nacos.facts(connect_id);
+            }
+            let facts = net.borrow_mut().facts(connect_id);
+            facts.map_or_else(Facts::default, |facts| Facts {
+                received_bytes: facts.bytes_in,
+                sent_bytes: facts.bytes_out,
+                ..Facts::default()
+            })
+        };
+        let answer = roles.machines.session().answer(query, facts);
+        match answer.expect("a question is for the data role or for the session role") {
+            Answer::Counts(mut counts) => {
+                roles.machines.data.count(&mut counts);
+                Answer::Counts(counts)
+            }
+            answer => answer,
+        }
+    }
+
+    fn stats(&mut self) -> Stats {
+        let mut stats = self.roles.stats.clone();
+        stats.add(self.roles.machines.session().gauge());
+        stats.add(self.roles.machines.data.gauge());
+        self.net.tell_traffic(&mut stats);
+        self.nacos.tell_traffic(&mut stats);
+        stats.nacos_refused = self.nacos.refused();
+        if let Some(dns) = &self.dns {
+            dns.tell_counts(&mut stats);
+        }
+        stats.cpu_ms = u64::try_from(Clock::on_cpu().as_millis()).unwrap_or(u64::MAX);
+        stats.center_services = self.centers.follows() as u64;
+        stats.centers_lost = self.centers.lost_count() as u64;
+        stats.queue_outbox = (0..self.mesh.cores())
+            .map(|core| self.mesh.owed(place(core)) as u64)
+            .sum();
+        stats
+    }
+}

@@ -1,0 +1,106 @@
+//! How a core comes to its machines: what all cores of a node are set up with, and what its own journal knows.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rollcall_core::data::Data;
+use rollcall_core::data::journal::{Durability, Journal, Life};
+use rollcall_core::meta::MetaState;
+use rollcall_core::model::names::{CoreId, Interner, Name};
+use rollcall_core::model::version::DatumVersion;
+use rollcall_core::session::{Place, Rules, Session};
+use rollcall_core::stats::Stats;
+use rollcall_core::support::tables::Seed;
+use rollcall_io::clock::Clock;
+
+use crate::data::recovery::{CLUSTER, Journals, RecoveryError};
+use crate::node::worker::machines::Machines;
+use crate::session::bolt::Roles;
+use crate::session::bolt::cancel::MayCancel;
+use crate::session::connections::MakeListeners;
+
+/// What the cores of a node are set up with.
+#[derive(Clone)]
+pub(crate) struct Setup {
+    pub(crate) rules: Rules,
+    /// Most bytes that the list of one service may come to in a push.
+    pub(crate) list_bytes_max: usize,
+    /// What former lives have left.
+    pub(crate) journals: Journals,
+    /// How long publishers known from before a restart await their client.
+    pub(crate) return_grace: Duration,
+    /// How long publishers are held where a list would lose most of its own.
+    pub(crate) protect: Duration,
+    /// What operators set in its former lives.
+    pub(crate) operators: Arc<MetaState>,
+    /// Nothing of that is left.
+    pub(crate) operators_lost: bool,
+    /// The node's zone.
+    pub(crate) zone: Name,
+    /// Who may take clients off.
+    pub(crate) may_cancel: MayCancel,
+    /// Who is told of connections.
+    pub(crate) listeners: MakeListeners,
+}
+
+impl Setup {
+    /// The machines of one core, with what its journal knows. Blocks while that is read.
+    pub(crate) fn recover(&self, place: Place, seed: Seed) -> Result<Roles, RecoveryError> {
+        let me = place.me;
+        let mut names = Interner::new(seed);
+        let mut stats = Stats::default();
+        let data = self.recover_data(&place, seed, &mut names, &mut stats)?;
+        stats.operators_lost = u64::from(self.operators_lost && me.core == CoreId(0));
+        let cores = place.cores;
+        let session = Session::with_rules(place, seed, self.rules.clone());
+        let session = session.with_operators(MetaState::clone(&self.operators));
+        let machines = Machines::new((me, cores), seed, session, data);
+        let listeners = (self.listeners)(me.core);
+        let zone = Name::clone(&self.zone);
+        let may_cancel = self.may_cancel.clone();
+        Ok(Roles::new(
+            machines, names, stats, listeners, zone, may_cancel,
+        ))
+    }
+
+    fn recover_data(
+        &self,
+        place: &Place,
+        seed: Seed,
+        names: &mut Interner,
+        stats: &mut Stats,
+    ) -> Result<Data, RecoveryError> {
+        let journals = &self.journals;
+        let durability = journals.durability();
+        if durability == Durability::Off {
+            let data = Data::new(seed, DatumVersion::NOTHING_KNOWN, Journal::off());
+            return Ok(self.bounded(data));
+        }
+        let is_mine = |hash| place.home_at(hash) == place.me.core;
+        let recovered = journals.recover(place.me.core, seed, names, &is_mine)?;
+        stats.journal_damages = recovered.damages;
+        stats.journal_gaps = u64::from(recovered.former.has_gap);
+        let life = Life {
+            durability,
+            cluster: CLUSTER,
+            shard: place.me.core.0,
+            shards: place.cores,
+            boot_id: journals.boot_id(),
+        };
+        let floor = recovered.replayed.highest;
+        let journal = Journal::new(life, recovered.former, floor);
+        let mut data = self.bounded(Data::new(seed, floor, journal));
+        let services = recovered.replayed.services;
+        let now = Clock::monotonic();
+        data.recover(now, self.return_grace, services);
+        Ok(data)
+    }
+
+    /// A shard as operators want it.
+    fn bounded(&self, data: Data) -> Data {
+        let memory = Arc::clone(&self.rules.memory);
+        data.protecting(self.protect)
+            .holding_graces(self.operators.holds_graces())
+            .within(self.list_bytes_max, memory)
+    }
+}

@@ -1,0 +1,11 @@
+//! Process-wide services that every role uses: logging, TLS, host checks and messages between cores.
+
+pub mod admin_client;
+pub(crate) mod change_trace;
+pub mod host;
+pub(crate) mod keys;
+pub mod log;
+pub(crate) mod memory_shares;
+pub(crate) mod messages;
+pub mod systemd;
+pub(crate) mod tls;

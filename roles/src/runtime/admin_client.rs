@@ -1,0 +1,143 @@
+//! The HTTP client that all commands share: one blocking request per connection, without a runtime.
+
+mod response;
+
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::time::Duration;
+
+use rollcall_io::tls::Trust;
+use serde::de::DeserializeOwned;
+
+use crate::cli::status::StatusError;
+use crate::config::{Config, MaskedString};
+
+pub(crate) use response::Response;
+
+/// How long the node may take: it asks the others, and those have three seconds.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// How long it may take for what it is told to do.
+const ORDER_PATIENCE: Duration = Duration::from_secs(60);
+/// How an address begins where TLS is spoken.
+const HTTPS: &str = "https://";
+
+/// A node that passes orders on: any of the cluster.
+#[derive(Debug)]
+pub struct Door {
+    /// One of its HTTP ports, `host:port`, with `https://` before it to speak TLS.
+    pub at: String,
+    /// What shows that this operator may give orders, where one is set.
+    pub token: Option<MaskedString>,
+    /// By what the node is known.
+    pub trust: Option<Trust>,
+}
+
+impl Door {
+    /// That one, with the rights that the configuration gives.
+    pub fn of(at: String, config: Config) -> Self {
+        Self {
+            at,
+            token: config.admin.token,
+            trust: config.tls.trust(),
+        }
+    }
+
+    /// One that tells everybody what it is asked for.
+    pub(crate) fn open_to_all(at: String, trust: Option<Trust>) -> Self {
+        Self {
+            at,
+            token: None,
+            trust,
+        }
+    }
+
+    /// The body of the response to a request whose body is JSON or empty. A refusal is an error.
+    pub(crate) fn ask(&self, method: &str, path: &str, body: &str) -> Result<String, StatusError> {
+        self.reply(method, path, body)?.accept(self, path)
+    }
+
+    /// Like [`Self::ask`], but the response must be JSON of the shape `T`.
+    pub(crate) fn told<T: DeserializeOwned>(
+        &self,
+        method: &str,
+        path: &str,
+        body: &str,
+    ) -> Result<T, StatusError> {
+        self.parse(&self.ask(method, path, body)?)
+    }
+
+    /// Parses an accepted body. Another shape means that the peer is not a compatible node.
+    pub(crate) fn parse<T: DeserializeOwned>(&self, body: &str) -> Result<T, StatusError> {
+        serde_json::from_str(body).map_err(|error| self.unexpected(&error.to_string()))
+    }
+
+    /// The error for an accepted response that no node sends.
+    pub(crate) fn unexpected(&self, why: &str) -> StatusError {
+        StatusError::NotANode(self.at.clone(), response::quoted(why))
+    }
+
+    /// The whole response, for a caller that expects a status other than 200.
+    pub(crate) fn reply(
+        &self,
+        method: &str,
+        path: &str,
+        body: &str,
+    ) -> Result<Response, StatusError> {
+        let plain = self.at.strip_prefix("http://").unwrap_or(&self.at);
+        let at = plain.strip_prefix(HTTPS).unwrap_or(plain);
+        let at = at.trim_end_matches('/');
+        // A change may take long: a node copies the Raft log before it votes.
+        let patience = match method {
+            "GET" => PATIENCE,
+            _ => ORDER_PATIENCE,
+        };
+        let (stream, address) = connect(at, patience).map_err(|error| self.unreached(error))?;
+        let right = self.token.as_ref();
+        let right = right.map(|token| format!("Authorization: Bearer {}\r\n", token.reveal()));
+        let right = right.unwrap_or_default();
+        let kind = match body {
+            "" => "",
+            _ => "Content-Type: application/json\r\n",
+        };
+        let length = body.len();
+        let request = format!(
+            "{method} {path} HTTP/1.0\r\nHost: {address}\r\n{kind}Content-Length: {length}\r\n{right}\r\n{body}"
+        );
+        if !self.at.starts_with(HTTPS) {
+            return self.exchange(stream, &request);
+        }
+        let Some(trust) = &self.trust else {
+            return Err(StatusError::Refused(format!(
+                "{}: no certificate authority to verify the node: set [tls] authority in the file given with --config",
+                self.at
+            )));
+        };
+        let host = at.rsplit_once(':').map_or(at, |(host, _)| host);
+        let host = host.trim_start_matches('[').trim_end_matches(']');
+        let stream = trust.speak(host, stream);
+        self.exchange(stream.map_err(|error| self.unreached(error))?, &request)
+    }
+
+    fn exchange(
+        &self,
+        mut stream: impl Read + Write,
+        request: &str,
+    ) -> Result<Response, StatusError> {
+        let sent = stream.write_all(request.as_bytes());
+        sent.map_err(|error| self.unreached(response::name_timeout(error)))?;
+        Response::read(&self.at, stream)
+    }
+
+    fn unreached(&self, error: io::Error) -> StatusError {
+        StatusError::Unreached(self.at.clone(), error)
+    }
+}
+
+fn connect(at: &str, read_timeout: Duration) -> io::Result<(TcpStream, SocketAddr)> {
+    let unnamed = || io::Error::other("the host name has no address");
+    let address = at.to_socket_addrs()?.next().ok_or_else(unnamed)?;
+    let stream = TcpStream::connect_timeout(&address, PATIENCE)?;
+    stream.set_read_timeout(Some(read_timeout))?;
+    stream.set_write_timeout(Some(PATIENCE))?;
+    Ok((stream, address))
+}

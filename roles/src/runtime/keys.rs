@@ -1,0 +1,36 @@
+//! From what a node reckons the secrets of access keys: something that all nodes of a cluster know, and nobody else.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use rollcall_core::cluster::link::Secret;
+use rollcall_io::host::random_bytes;
+
+use crate::config::ClusterConfig;
+
+/// Where a node alone keeps it.
+const FILE: &str = "access.root";
+
+/// The cluster's, from its shared secret; nothing where it has none. A node alone draws its own and keeps it.
+pub(crate) fn root(cluster: &ClusterConfig, data: &Path) -> io::Result<Option<Secret>> {
+    if cluster.is_on() {
+        let secret = cluster.secret.as_ref();
+        return Ok(secret.map(|secret| secret.hardened(cluster.name())));
+    }
+    let file = data.join(FILE);
+    let text = match fs::read(&file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            let drawn = random_bytes::<32>()
+                .map(|byte| format!("{byte:02x}"))
+                .concat();
+            let mut options = OpenOptions::new();
+            let options = options.write(true).create_new(true).mode(0o600);
+            options.open(&file)?.write_all(drawn.as_bytes())?;
+            drawn.into_bytes()
+        }
+        read => read?,
+    };
+    Secret::new(&text).map(Some).map_err(io::Error::other)
+}

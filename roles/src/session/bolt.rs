@@ -1,0 +1,457 @@
+//! The session role on a core: what a frame means to the machine (`route`), and how its effects are carried out (`perform`).
+
+pub(crate) mod cancel;
+pub(crate) mod framing;
+pub(crate) mod refusal_log;
+
+use std::net::{IpAddr, SocketAddr};
+
+use rollcall_core::model::names::{ConnectId, Interner, Name};
+use rollcall_core::protocol::bolt::{self, Consequence, Decoded, Frame, FrameError, Kind, Status};
+use rollcall_core::protocol::sofa::{
+    self, Acknowledgement, Glance, MessageError, register_response, server_exception,
+};
+use rollcall_core::session::answer::{Answer, ReplyTo};
+use rollcall_core::session::lane;
+use rollcall_core::session::request::Request;
+use rollcall_core::session::{self, Effect, Event, Refused};
+use rollcall_core::stats::Stats;
+use rollcall_io::clock::Clock;
+use rollcall_io::mesh::{Mesh, Place};
+use rollcall_io::net::{self, EndedBy, Flow, Net, Outgoing, Reason, Service};
+use rollcall_io::seldom::Seldom;
+use rollcall_io::tls::Shown;
+
+use crate::node::worker::machines::Machines;
+use crate::runtime::messages::Message;
+use crate::session::bolt::cancel::MayCancel;
+use crate::session::bolt::framing::Bolt;
+use crate::session::bolt::refusal_log::Complaints;
+use crate::session::connections::ConnectionListener;
+use crate::session::permissions::Rights;
+
+/// The machines of a core, and what is needed to understand for them and to act for them.
+pub(crate) struct Roles {
+    pub(crate) machines: Machines,
+    pub(crate) stats: Stats,
+    names: Interner,
+    /// Of registrations that name none.
+    zone: Name,
+    listeners: Vec<Box<dyn ConnectionListener>>,
+    complaints: Complaints,
+    may_cancel: MayCancel,
+    refused_cancels: Seldom,
+    pub(crate) rights: Rights,
+    /// A request went to another core in this turn.
+    pub(crate) has_asked_others: bool,
+}
+
+impl Service<Bolt> for Roles {
+    fn opened(&mut self, connect_id: ConnectId, peer: SocketAddr, local: SocketAddr) {
+        for listener in &mut self.listeners {
+            listener.connected(connect_id, peer, local);
+        }
+        let stamp = Clock::stamp();
+        self.machines.hear(Event::Opened {
+            connect_id,
+            stamp,
+            peer,
+            local,
+        });
+    }
+
+    fn introduced(&mut self, connect_id: ConnectId, shown: &Shown) {
+        self.rights.introduce(connect_id, &shown.name);
+    }
+
+    fn frame(&mut self, connect_id: ConnectId, bytes: &[u8], out: &mut Outgoing) -> Flow {
+        self.stats.frames_received += 1;
+        match bolt::decode(bytes) {
+            Ok(Decoded::Frame { frame, .. }) => self.route(connect_id, &frame, out),
+            Ok(Decoded::Incomplete { .. }) => Flow::Close(EndedBy::Us(Reason::BadFrame)),
+            Err(error) => {
+                self.bad_frame(connect_id, &error, out);
+                Flow::Close(EndedBy::Us(Reason::BadFrame))
+            }
+        }
+    }
+
+    fn bad_frame(&mut self, connect_id: ConnectId, error: &FrameError, _: &mut Outgoing) {
+        *match error {
+            FrameError::UnknownProtocol { .. }
+            | FrameError::UnknownVersion { .. }
+            | FrameError::BadSwitch { .. } => &mut self.stats.frames_bad_protocol,
+            FrameError::UnknownType { .. } => &mut self.stats.frames_bad_type,
+            FrameError::UnknownCommand { .. } | FrameError::UnknownStatus { .. } => {
+                &mut self.stats.frames_bad_command
+            }
+            FrameError::NegativeLength { .. }
+            | FrameError::ClassTooLong { .. }
+            | FrameError::TooLarge { .. } => &mut self.stats.frames_bad_length,
+            FrameError::WrongCrc { .. } => &mut self.stats.frames_bad_crc,
+        } += 1;
+        let Some(peer) = self.machines.session().peer(connect_id) else {
+            return;
+        };
+        if let Some(untold) = self.complain(peer.ip(), "", "frame") {
+            tracing::warn!(target: "rollcall::session", connection = %connect_id, %peer, %error, untold, "invalid frame; closing the connection (repeats from this address are counted, not logged)");
+        }
+    }
+
+    fn sent(&mut self, connect_id: ConnectId, request_id: u32) {
+        self.machines.hear(Event::Sent {
+            connect_id,
+            request_id,
+        });
+    }
+
+    fn writable(&mut self, connect_id: ConnectId) {
+        self.machines.hear(Event::Writable(connect_id));
+    }
+
+    fn closed(&mut self, connect_id: ConnectId, ended_by: EndedBy) {
+        self.count_closed(ended_by);
+        self.rights.forget(connect_id);
+        for listener in &mut self.listeners {
+            listener.disconnected(connect_id, ended_by);
+        }
+        let ended_by = match ended_by {
+            EndedBy::Peer => session::EndedBy::Peer,
+            EndedBy::Silent => session::EndedBy::Silence,
+            // Nothing awaits whoever may not come back.
+            EndedBy::Us(Reason::NoRight) => session::EndedBy::Peer,
+            // An operator closes a connection to have its client come back: its publishers await that.
+            // Who left while this core stood still may have done so because of that.
+            EndedBy::Operator | EndedBy::Us(_) | EndedBy::PeerUnheard => session::EndedBy::Us,
+        };
+        self.machines.hear(Event::Closed {
+            connect_id,
+            ended_by,
+        });
+    }
+}
+
+impl Roles {
+    pub(crate) fn new(
+        machines: Machines,
+        names: Interner,
+        stats: Stats,
+        listeners: Vec<Box<dyn ConnectionListener>>,
+        zone: Name,
+        may_cancel: MayCancel,
+    ) -> Self {
+        Self {
+            machines,
+            stats,
+            names,
+            zone,
+            listeners,
+            complaints: Complaints::default(),
+            may_cancel,
+            refused_cancels: MayCancel::refusals(),
+            rights: Rights::default(),
+            has_asked_others: false,
+        }
+    }
+
+    /// What a frame is: an answer to a push, a sign of life, or a request for its home core.
+    fn route(&mut self, connect_id: ConnectId, frame: &Frame<'_>, out: &mut Outgoing) -> Flow {
+        match frame.kind {
+            Kind::Response { .. } => {
+                let delivered = sofa::acknowledgement(frame) == Acknowledgement::Delivered;
+                let request_id = frame.request_id;
+                self.machines.hear(Event::Acknowledged {
+                    connect_id,
+                    request_id,
+                    delivered,
+                });
+            }
+            Kind::Heartbeat { .. } => {
+                self.stats.requests_heartbeat += 1;
+                bolt::write_heartbeat_ack(out.bytes(), frame);
+            }
+            Kind::HeartbeatAck { .. } => {}
+            Kind::Request { .. } | Kind::OneWay { .. } => {
+                return self.route_request(connect_id, frame, out);
+            }
+        }
+        Flow::Continue
+    }
+
+    fn route_request(
+        &mut self,
+        connect_id: ConnectId,
+        frame: &Frame<'_>,
+        out: &mut Outgoing,
+    ) -> Flow {
+        let mut request = match Request::of(frame, &mut self.names, &self.zone) {
+            Ok(request) => request,
+            Err(error) => {
+                self.refuse(connect_id, frame, &error, out);
+                return Flow::Continue;
+            }
+        };
+        let now_ms = self.machines.now.wall_ms;
+        let machines = &mut self.machines;
+        let publishes = || machines.session().has_publishers(connect_id);
+        let rights = &mut self.rights;
+        rights.judge(connect_id, frame, &mut request, now_ms, publishes);
+        if let Request::CancelAddresses(connections) = &request {
+            let peer = self.peer_ip(connect_id);
+            let is_allowed = peer.is_some_and(|peer| self.may_cancel.allows(peer));
+            MayCancel::tell(peer, connections, is_allowed, &self.refused_cancels);
+            if !is_allowed {
+                let why = "this address is not allowed to send CancelAddressRequest; add it to [admin] cancel_address_from";
+                self.stats.responses_refused += 1;
+                sofa::result::write_refusal(out.bytes(), frame, why);
+                return Flow::Continue;
+            }
+        }
+        if let Some(data_info_id) = request.data_info_id()
+            && !self.machines.admit(connect_id, data_info_id)
+        {
+            return Flow::Pause;
+        }
+        let reply_to = ReplyTo {
+            protocol: frame.protocol,
+            codec: frame.codec,
+            request_id: frame.request_id,
+            one_way: matches!(frame.kind, Kind::OneWay { .. }),
+        };
+        self.machines.hear(Event::Asked {
+            connect_id,
+            reply_to,
+            request,
+        });
+        Flow::Continue
+    }
+
+    fn peer_ip(&mut self, connect_id: ConnectId) -> Option<IpAddr> {
+        let peer = self.machines.session().peer(connect_id);
+        peer.map(|peer| peer.ip().to_canonical())
+    }
+
+    fn refuse(
+        &mut self,
+        connect_id: ConnectId,
+        frame: &Frame<'_>,
+        error: &MessageError,
+        out: &mut Outgoing,
+    ) {
+        if let Some(peer) = self.peer_ip(connect_id)
+            && let Glance { data_id, app } = Glance::at(frame)
+            && let Some(untold) = self.complain(peer, &app, what_is_wrong(error))
+        {
+            tracing::warn!(target: "rollcall::session", connection = %connect_id, %peer, service = data_id, app, reason = %error, untold, "request refused (repeats from this address are counted, not logged)");
+        }
+        *match error {
+            MessageError::UnknownClass { .. } | MessageError::WrongClass { .. } => {
+                &mut self.stats.frames_bad_class
+            }
+            MessageError::UnknownCodec { .. } => &mut self.stats.frames_bad_codec,
+            MessageError::OverLimit {
+                field: "dataList", ..
+            } => &mut self.stats.refused_boxes,
+            MessageError::OverLimit { .. } => &mut self.stats.refused_name_length,
+            _ => &mut self.stats.frames_bad_body,
+        } += 1;
+        let status = match error.consequence() {
+            Consequence::Refuse => {
+                self.stats.responses_refused += 1;
+                return register_response::write_refusal(out.bytes(), frame, error);
+            }
+            Consequence::Answer(status) => status,
+            Consequence::Close => Status::ServerException,
+        };
+        self.stats.responses_error += 1;
+        server_exception::write_response(out.bytes(), frame, status, error);
+    }
+
+    /// A registration was refused: says so where somebody can do something about it.
+    pub(crate) fn tell_refused(&mut self, connect_id: ConnectId, refused: &Refused) {
+        let Refused {
+            refusal,
+            service,
+            app,
+            ..
+        } = refused;
+        if let Some(peer) = self.machines.session().peer(connect_id)
+            && let Some(untold) = self.complain(peer.ip(), app, refusal.word())
+        {
+            tracing::warn!(target: "rollcall::session", connection = %connect_id, %peer, service, app, reason = %refusal, untold, "registration refused (repeats with this address and reason are counted, not logged)");
+        }
+    }
+
+    /// Whether the log shall have a line of this, and how many like it had none before.
+    fn complain(&mut self, of: IpAddr, app: &str, kind: &'static str) -> Option<u64> {
+        let now = self.machines.now.monotonic;
+        self.complaints.note(now, of, app, kind)
+    }
+
+    fn count_closed(&mut self, ended_by: EndedBy) {
+        *match ended_by {
+            EndedBy::Peer | EndedBy::PeerUnheard => &mut self.stats.closed_by_peer,
+            EndedBy::Silent => &mut self.stats.closed_idle,
+            EndedBy::Operator | EndedBy::Us(Reason::NoRight) => &mut self.stats.closed_operator,
+            EndedBy::Us(Reason::SlowReader | Reason::Stalled) => &mut self.stats.closed_slow_reader,
+            EndedBy::Us(Reason::PartialLimit) => &mut self.stats.closed_partial_memory,
+            EndedBy::Us(Reason::BadFrame) => &mut self.stats.closed_bad_frame,
+            EndedBy::Us(Reason::Drain) => &mut self.stats.closed_drain,
+            EndedBy::Us(Reason::FrameDeadline) => &mut self.stats.closed_slow_frame,
+            EndedBy::Us(Reason::Limit | Reason::LocalError) => &mut self.stats.closed_by_error,
+        } += 1;
+    }
+
+    /// Carries out what the session wants.
+    pub(crate) fn perform(
+        &mut self,
+        effect: Effect,
+        net: &mut Net<Bolt>,
+        mesh: &mut Mesh<Message>,
+    ) {
+        match effect {
+            Effect::Answer {
+                connect_id,
+                reply_to,
+                mut answer,
+            } => {
+                if let Answer::Refused(refused) = &answer {
+                    self.tell_refused(connect_id, refused);
+                }
+                if let Some(out) = net.out(connect_id) {
+                    self.rights.put_in_words_of(connect_id, &mut answer);
+                    answer.encode(reply_to, out.bytes());
+                }
+            }
+            Effect::Push {
+                connect_id,
+                request_id,
+            } => self.push(connect_id, request_id, net),
+            Effect::Resume(connect_id) => net.resume(connect_id),
+            Effect::Close(connect_id) => net.close(connect_id, net::EndedBy::Operator),
+            Effect::TakenOff(clients) => MayCancel::tell_met(&clients),
+            Effect::ToCore { core, message } => {
+                self.has_asked_others |= matches!(message, lane::Lane::ToHome(_));
+                mesh.send(Place::Core(core), Message::Lane(message))
+            }
+            Effect::Follow { .. } | Effect::Unfollow { .. } => {
+                unreachable!("whoever has the connections to other centers does it")
+            }
+            Effect::Expel(_) | Effect::HoldGraces(_) => {
+                unreachable!("the shard of this core has heard it")
+            }
+            effect @ (Effect::ToData { .. } | Effect::Declare { .. } | Effect::ToNode { .. }) => {
+                unreachable!("{effect:?} does not leave the machines of its core")
+            }
+        }
+    }
+
+    fn push(&mut self, connect_id: ConnectId, request_id: u32, net: &mut Net<Bolt>) {
+        let Some(out) = net.out(connect_id) else {
+            return;
+        };
+        if !out.has_room() {
+            self.machines.session().no_room(connect_id, request_id);
+            return;
+        }
+        let Some(written) = self
+            .machines
+            .session()
+            .write_push(connect_id, request_id, out.bytes())
+        else {
+            return;
+        };
+        out.shared(&written.body);
+        out.bytes().extend(written.tail.into_iter().flatten());
+        out.mark(request_id);
+    }
+}
+
+/// One word for what is wrong with a request: a client that names too much is another matter than one that speaks another language.
+fn what_is_wrong(error: &MessageError) -> &'static str {
+    match error {
+        MessageError::OverLimit { .. } => "over_limit",
+        _ => "undecodable",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+    use std::path::Path;
+    use std::rc::Rc;
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use rollcall_core::data::journal::Durability;
+    use rollcall_core::limits;
+    use rollcall_core::model::names::{CoreId, DEFAULT_ZONE, Member, NodeId};
+    use rollcall_core::session::{Place, Rules};
+    use rollcall_core::support::tables::Seed;
+
+    use crate::data::recovery::Journals;
+    use crate::node::worker::setup::Setup;
+
+    use super::*;
+
+    #[derive(Clone, Default)]
+    struct Heard(Rc<RefCell<Vec<String>>>);
+
+    impl ConnectionListener for Heard {
+        fn connected(&mut self, connect_id: ConnectId, peer: SocketAddr, _: SocketAddr) {
+            self.0
+                .borrow_mut()
+                .push(format!("{connect_id} from {peer}"));
+        }
+
+        fn disconnected(&mut self, connect_id: ConnectId, ended_by: EndedBy) {
+            self.0
+                .borrow_mut()
+                .push(format!("{connect_id} {ended_by:?}"));
+        }
+    }
+
+    fn roles() -> Roles {
+        let node = NodeId(1);
+        let core = CoreId(0);
+        let place = Place::alone(Member { node, core }, 7, 1);
+        let setup = Setup {
+            rules: Rules::default(),
+            list_bytes_max: limits::LIST_BYTES,
+            journals: Journals::find(Path::new("none"), 1, Durability::Off).expect("nothing there"),
+            return_grace: Duration::ZERO,
+            protect: Duration::ZERO,
+            operators: Arc::default(),
+            operators_lost: false,
+            zone: Name::from(DEFAULT_ZONE),
+            may_cancel: MayCancel::default(),
+            listeners: Arc::new(|_| Vec::new()),
+        };
+        setup
+            .recover(place, Seed(7))
+            .expect("there is nothing to read")
+    }
+
+    #[test]
+    fn a_listener_is_told_once_of_each_begin_and_end() {
+        let heard = Heard::default();
+        let mut roles = roles();
+        roles.listeners.push(Box::new(heard.clone()));
+        let connect_id = ConnectId {
+            core: CoreId(0),
+            slot: 3,
+            generation: 1,
+        };
+        let [peer, local] = ["127.0.0.1:5000", "127.0.0.1:9600"]
+            .map(|address| address.parse().expect("an address"));
+
+        roles.opened(connect_id, peer, local);
+        roles.closed(connect_id, EndedBy::Us(Reason::Stalled));
+
+        assert_eq!(
+            *heard.0.borrow(),
+            ["0.3.1 from 127.0.0.1:5000", "0.3.1 Us(Stalled)"]
+        );
+        assert_eq!(roles.stats.closed_slow_reader, 1);
+    }
+}

@@ -1,0 +1,270 @@
+//! The names that were asked for lately: which service each means, who provides it, and what was made of that.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use rollcall_core::limits;
+use rollcall_core::machine::Instant;
+use rollcall_core::model::names::{self, DataInfoId, RegisterId};
+use rollcall_core::model::version::DatumVersion;
+use rollcall_core::protocol::dns::{Answer, Code, Found, Name, Providers, RecordType, Sought};
+use rollcall_core::support::tables::{Seed, Table};
+
+use super::Rules;
+
+/// All of a core, found by what they are called and by the registration that follows them.
+pub(super) struct Names {
+    by_name: Table<Name, Followed>,
+    by_id: BTreeMap<RegisterId, Name>,
+    last_id: u64,
+    /// How many were new in the last second in which one was.
+    new: (u64, u32),
+}
+
+/// A name, and the service that it means.
+pub(super) struct Followed {
+    pub(super) service: DataInfoId,
+    pub(super) id: RegisterId,
+    asked_at: Instant,
+    list: List,
+    /// Whoever asks may be told of the service that is called so.
+    is_allowed: bool,
+    /// What is told of that list, by type and zone of whoever asks, and how often it was: each is told of another provider first.
+    answers: BTreeMap<(u16, Option<names::Name>), (Answer, usize)>,
+    /// When it was sought last what else the name may mean.
+    sought_at: Option<Instant>,
+}
+
+enum List {
+    /// Not there yet.
+    Awaited,
+    /// No service is called so, and what else the name means has yet to be found.
+    Sought,
+    /// There is no such service; names that end with this one may be some.
+    Unknown {
+        ends_others: bool,
+    },
+    /// Nothing is made of it before somebody asks.
+    Unread(Bytes),
+    Read(Providers),
+}
+
+impl Names {
+    pub(super) fn new(seed: Seed) -> Self {
+        Self {
+            by_name: seed.table(),
+            by_id: BTreeMap::new(),
+            last_id: 0,
+            new: (0, 0),
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.by_name.len()
+    }
+
+    pub(super) fn find(&mut self, name: &Name) -> Option<&mut Followed> {
+        self.by_name.get_mut(name)
+    }
+
+    /// This is the newest list of the name that a registration follows.
+    pub(super) fn put(
+        &mut self,
+        id: &RegisterId,
+        version: DatumVersion,
+        json: Bytes,
+    ) -> Option<Name> {
+        let name = self.by_id.get(id)?;
+        self.by_name.get_mut(name)?.put(version, json);
+        Some(name.clone())
+    }
+
+    /// Whether one more may be followed in this second: whoever makes up names makes work for others, too.
+    pub(super) fn may_grow(&mut self, now: Instant) -> bool {
+        let second = now.since(Instant::default()).as_secs();
+        if self.new.0 != second {
+            self.new = (second, 0);
+        }
+        self.new.1 += 1;
+        self.new.1 <= limits::DNS_NEW_NAMES_PER_SECOND
+    }
+
+    /// Takes one out where there is room for no more: one that means nothing, or else the one that nobody asked for longest.
+    pub(super) fn make_room(&mut self) -> Option<Followed> {
+        if self.by_name.len() < limits::DNS_NAMES_MAX {
+            return None;
+        }
+        let names = self.by_name.iter();
+        let (least, _) = names.min_by_key(|(_, it)| (it.list.is_known(), it.asked_at))?;
+        let least = least.clone();
+        self.remove(&least)
+    }
+
+    pub(super) fn add(
+        &mut self,
+        now: Instant,
+        name: Name,
+        service: DataInfoId,
+        is_allowed: bool,
+    ) -> &Followed {
+        let followed = Followed {
+            service,
+            id: self.next_id(&name),
+            asked_at: now,
+            list: match is_allowed {
+                true => List::Awaited,
+                false => List::Sought,
+            },
+            is_allowed,
+            answers: BTreeMap::new(),
+            sought_at: None,
+        };
+        self.by_name.entry(name).insert_entry(followed).into_mut()
+    }
+
+    fn next_id(&mut self, name: &Name) -> RegisterId {
+        self.last_id += 1;
+        let id = RegisterId::new(&self.last_id.to_string());
+        self.by_id.insert(id.clone(), name.clone());
+        id
+    }
+
+    fn remove(&mut self, name: &Name) -> Option<Followed> {
+        let followed = self.by_name.remove(name)?;
+        self.by_id.remove(&followed.id);
+        Some(followed)
+    }
+
+    /// Takes out those that nobody has asked for in so long.
+    pub(super) fn take_forgotten(&mut self, now: Instant) -> Vec<Followed> {
+        let names = self.by_name.iter();
+        let forgotten = names.filter(|(_, it)| now.since(it.asked_at) >= limits::DNS_ASKED_MAX);
+        let forgotten: Vec<_> = forgotten.map(|(name, _)| name.clone()).collect();
+        let forgotten = forgotten.iter();
+        forgotten.filter_map(|name| self.remove(name)).collect()
+    }
+
+    /// Some of those of which it is to be found what they mean.
+    pub(super) fn sought(&self) -> Vec<(Name, Sought)> {
+        let names = self.by_name.iter();
+        let sought = names.filter(|(_, it)| it.is_sought());
+        let sought = sought.map(|(name, it)| (name.clone(), Sought::of(&it.service)));
+        sought.take(limits::DNS_SOUGHT_MAX).collect()
+    }
+
+    /// This is what the name means. Gives what is followed no more and what is from here on, if that is another service.
+    pub(super) fn found(
+        &mut self,
+        now: Instant,
+        name: &Name,
+        found: Found,
+    ) -> Option<[(DataInfoId, RegisterId); 2]> {
+        self.by_name.get(name)?;
+        let id = self.next_id(name);
+        let followed = self.by_name.get_mut(name)?;
+        followed.sought_at = Some(now);
+        match found.service {
+            Some(service) => {
+                followed.list = List::Awaited;
+                let service = std::mem::replace(&mut followed.service, service);
+                let former = std::mem::replace(&mut followed.id, id);
+                self.by_id.remove(&former);
+                Some([
+                    (service, former),
+                    (followed.service.clone(), followed.id.clone()),
+                ])
+            }
+            None => {
+                self.by_id.remove(&id);
+                let ends_others = found.ends_others;
+                followed.list = List::Unknown { ends_others };
+                None
+            }
+        }
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.by_name.clear();
+        self.by_id.clear();
+    }
+}
+
+impl Followed {
+    fn put(&mut self, version: DatumVersion, json: Bytes) {
+        self.answers.clear();
+        self.list = match version > DatumVersion::NOTHING_KNOWN {
+            true => List::Unread(json),
+            false if self.sought_at.is_none() => List::Sought,
+            false => List::Unknown { ends_others: false },
+        };
+    }
+
+    /// Notes that somebody asks. What meant nothing some time ago may mean something by now.
+    pub(super) fn be_asked(&mut self, now: Instant) {
+        self.asked_at = now;
+        let sought_at = self
+            .sought_at
+            .filter(|_| matches!(self.list, List::Unknown { .. }));
+        if sought_at.is_some_and(|at| now.since(at) >= limits::DNS_SOUGHT_AGAIN) {
+            self.list = List::Sought;
+            self.answers.clear();
+        }
+    }
+
+    /// Whether it is to be found what it means.
+    pub(super) fn is_sought(&self) -> bool {
+        matches!(self.list, List::Sought)
+    }
+
+    /// What whoever is in this zone is told, and whose turn it is to be named first. Nothing before the first list.
+    pub(super) fn answer(
+        &mut self,
+        kind: RecordType,
+        zone: Option<&names::Name>,
+        rules: &Rules,
+    ) -> Option<(&Answer, usize)> {
+        let Self {
+            list,
+            is_allowed,
+            answers,
+            ..
+        } = self;
+        if matches!(list, List::Awaited | List::Sought) {
+            return None;
+        }
+        let key = (u16::from(Answer::kind_of(kind)), zone.cloned());
+        let made = || match list {
+            List::Unknown { .. } if !*is_allowed => (Answer::refused(Code::Refused), 0),
+            list => (list.tell(kind, zone.map(|zone| &**zone), rules), 0),
+        };
+        let (answer, turn) = answers.entry(key).or_insert_with(made);
+        *turn = turn.wrapping_add(1);
+        Some((answer, *turn))
+    }
+}
+
+impl List {
+    fn is_known(&self) -> bool {
+        matches!(self, Self::Unread(_) | Self::Read(_))
+    }
+
+    fn tell(&mut self, kind: RecordType, zone: Option<&str>, rules: &Rules) -> Answer {
+        if let Self::Unread(json) = self {
+            let Some(providers) = Providers::read(json) else {
+                return Answer::refused(Code::ServFail);
+            };
+            *self = Self::Read(providers);
+        }
+        match self {
+            Self::Read(providers) => {
+                let [near, mut far] = providers.by_distance(zone);
+                if rules.own_zone_only && !near.is_empty() {
+                    far.clear();
+                }
+                Answer::of_providers(kind, [&near, &far], &rules.terms)
+            }
+            Self::Unknown { ends_others: true } => Answer::nothing(&rules.terms),
+            _ => Answer::no_name(&rules.terms),
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! In which words a request is said and answered. The HTTP APIs of Nacos 2, and of the clients of Nacos 3, do what the first one does
+//! (`nacos.md` 2.9) under other paths, and wrap each answer:
+//!
+//! ```text
+//! {"code":0,"message":"success","data":…}
+//! ```
+
+use bytes::Bytes;
+use hyper::StatusCode;
+use rollcall_core::protocol::nacos::{Form, service_info};
+use rollcall_io::http::Response;
+use serde::{Deserialize, Serialize};
+
+use crate::admin::reply;
+
+/// An instance lives that is not known: its client registers it again.
+pub(super) const UNKNOWN: u32 = 20_404;
+/// The same, and a question for an instance that is not there.
+const NO_INSTANCE: (u32, &str) = (21_003, "instance not found");
+/// The path that lists the instances of a service.
+pub(super) const INSTANCE_LIST: &str = "/nacos/v1/ns/instance/list";
+/// A successful [`Wrapped`] up to its data, for data that is already encoded.
+const SUCCESS_PREFIX: &[u8] = br#"{"code":0,"message":"success","data":"#;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Api {
+    One,
+    Two,
+    Three,
+}
+
+/// A request, in the words of the first API.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Call {
+    api: Api,
+    pub(super) method: String,
+    pub(super) path: String,
+}
+
+/// What it comes to, before it is wrapped.
+pub(super) struct Answer {
+    pub(super) status: StatusCode,
+    pub(super) is_json: bool,
+    pub(super) body: Bytes,
+}
+
+#[derive(Serialize)]
+struct Wrapped<'a, T> {
+    code: u32,
+    message: &'a str,
+    data: T,
+}
+
+impl Call {
+    /// What is meant by a request.
+    pub(super) fn of(method: &str, path: &str, form: &Form) -> Self {
+        let later = [(Api::Two, "/nacos/v2"), (Api::Three, "/nacos/v3/client")];
+        let mut later = later.into_iter();
+        let spoken = later.find_map(|(api, prefix)| Some((api, path.strip_prefix(prefix)?)));
+        let is_beat = method == "POST" && form.value("heartBeat") == Some("true");
+        let (api, method, path) = match spoken {
+            Some((Api::Three, rest)) if is_beat => {
+                (Api::Three, "PUT", format!("/nacos/v1{rest}/beat"))
+            }
+            Some((api, rest)) => (api, method, format!("/nacos/v1{rest}")),
+            None if path == "/nacos/v3/auth/user/login" => {
+                (Api::One, method, "/nacos/v1/auth/login".to_owned())
+            }
+            None => (Api::One, method, path.to_owned()),
+        };
+        Self {
+            api,
+            method: method.to_owned(),
+            path,
+        }
+    }
+
+    /// What something is called in the first API, or in the later ones.
+    pub(super) fn name(&self, first: &'static str, later: &'static str) -> &'static str {
+        match self.api {
+            Api::One => first,
+            Api::Two | Api::Three => later,
+        }
+    }
+
+    /// The answer as whoever asked reads it.
+    pub(super) fn response(&self, answer: Answer) -> Response {
+        let Answer {
+            status,
+            is_json,
+            body,
+        } = answer;
+        let kind = if is_json { reply::JSON } else { reply::TEXT };
+        let mut response = match (self.api, status) {
+            (Api::One, _) => reply::typed(kind, body),
+            (_, StatusCode::OK) => self.wrap(is_json, &body),
+            _ => {
+                let (code, message) = self.failure(status);
+                let data = String::from_utf8_lossy(&body);
+                reply::json(&Wrapped {
+                    code,
+                    message,
+                    data,
+                })
+            }
+        };
+        *response.status_mut() = status;
+        response
+    }
+
+    fn wrap(&self, is_json: bool, body: &[u8]) -> Response {
+        if !is_json {
+            return success(String::from_utf8_lossy(body));
+        }
+        let data = match (self.api, self.path.as_str()) {
+            (Api::Three, path) if path.ends_with("/beat") => return beaten(body),
+            // Nacos 3 clients get the instances without the service around them.
+            (Api::Three, INSTANCE_LIST) => service_info::hosts(body).unwrap_or(body),
+            _ => body,
+        };
+        reply::typed(reply::JSON, [SUCCESS_PREFIX, data, b"}"].concat())
+    }
+
+    fn failure(&self, status: StatusCode) -> (u32, &'static str) {
+        match status {
+            StatusCode::BAD_REQUEST => (20_002, "parameter validate error"),
+            StatusCode::FORBIDDEN => (10_001, "access denied"),
+            StatusCode::NOT_FOUND if self.path.ends_with("/instance") => NO_INSTANCE,
+            StatusCode::NOT_FOUND => (20_004, "resource not found"),
+            _ => (30_000, "server error"),
+        }
+    }
+}
+
+/// The response to a heartbeat. It comes from the home node of the instance, which may be a peer.
+#[derive(Deserialize)]
+struct Beaten {
+    code: u32,
+}
+
+fn beaten(json: &[u8]) -> Response {
+    match serde_json::from_slice(json) {
+        Ok(Beaten { code: UNKNOWN }) => {
+            let (code, message) = NO_INSTANCE;
+            reply::json(&Wrapped {
+                code,
+                message,
+                data: (),
+            })
+        }
+        _ => success("ok"),
+    }
+}
+
+fn success(data: impl Serialize) -> Response {
+    reply::json(&Wrapped {
+        code: 0,
+        message: "success",
+        data,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn call(method: &str, path: &str, form: &[(&str, &str)]) -> (Api, String, String) {
+        let Call { api, method, path } = Call::of(method, path, &Form::new(form.iter().copied()));
+        (api, method, path)
+    }
+
+    #[test]
+    fn each_api_means_what_the_first_one_says() {
+        let instance = "/nacos/v1/ns/instance";
+        let beat = [("heartBeat", "true")];
+        for (method, path, form, meant) in [
+            ("POST", instance, &beat[..], (Api::One, "POST", instance)),
+            (
+                "POST",
+                "/nacos/v2/ns/instance",
+                &[],
+                (Api::Two, "POST", instance),
+            ),
+            (
+                "DELETE",
+                "/nacos/v3/client/ns/instance",
+                &[],
+                (Api::Three, "DELETE", instance),
+            ),
+            (
+                "POST",
+                "/nacos/v3/client/ns/instance",
+                &beat,
+                (Api::Three, "PUT", "/nacos/v1/ns/instance/beat"),
+            ),
+            ("GET", "/nacos/v20", &[], (Api::Two, "GET", "/nacos/v10")),
+        ] {
+            let (api, as_method, as_path) = meant;
+            let expected = (api, as_method.to_owned(), as_path.to_owned());
+            assert_eq!(call(method, path, form), expected);
+        }
+    }
+}

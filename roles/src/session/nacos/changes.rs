@@ -1,0 +1,141 @@
+//! What is different between two lists of a service, and what is made once for all on a core who want the same.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use rollcall_core::protocol::json::{List, Provider};
+use serde::Serialize;
+
+/// Longer lists are told whole: to compare them would hold up the core.
+const COMPARED_BYTES_MAX: usize = 256 << 10;
+
+/// The last thing that was made, and of what.
+#[derive(Default)]
+pub(super) struct Once(RefCell<Option<(Vec<Bytes>, Option<Bytes>)>>);
+
+impl Once {
+    /// That, if it was made of the same; else it is made.
+    pub(super) fn made(
+        &self,
+        of: &[&Bytes],
+        make: impl FnOnce() -> Option<Bytes>,
+    ) -> Option<Bytes> {
+        // Shared bytes are the same where they lie at the same place, as long as somebody has them.
+        let is_same = |known: &Vec<Bytes>| {
+            let place = |bytes: &Bytes| (bytes.as_ptr(), bytes.len());
+            known.iter().map(place).eq(of.iter().map(|it| place(it)))
+        };
+        let mut last = self.0.borrow_mut();
+        if let Some((_, made)) = last.as_ref().filter(|(known, _)| is_same(known)) {
+            return made.clone();
+        }
+        let made = make();
+        let of = of.iter().map(|&it| it.clone()).collect();
+        *last = Some((of, made.clone()));
+        made
+    }
+
+    /// Lists that nobody is told any more take no memory for long.
+    pub(super) fn forget(&self) {
+        self.0.take();
+    }
+}
+
+/// Providers of the later list that the one before has not, and the other way round.
+#[derive(Serialize)]
+struct Change<'a> {
+    version: &'a str,
+    after: &'a str,
+    came: Vec<&'a Provider<'a>>,
+    gone: Vec<&'a Provider<'a>>,
+}
+
+/// What leads from one list to the next, as JSON; nothing if they are too long to be compared.
+pub(super) fn between(before: &Bytes, now: &Bytes) -> Option<Bytes> {
+    if before.len().max(now.len()) > COMPARED_BYTES_MAX {
+        return None;
+    }
+    let (before, now) = (List::decode(before)?, List::decode(now)?);
+    let mut change = Change {
+        version: &now.version,
+        after: &before.version,
+        came: Vec::new(),
+        gone: Vec::new(),
+    };
+    // The same may be there several times.
+    let mut counts: BTreeMap<&Provider<'_>, i64> = BTreeMap::new();
+    for provider in &before.providers {
+        *counts.entry(provider).or_default() += 1;
+    }
+    for provider in &now.providers {
+        let left = counts.entry(provider).or_default();
+        *left -= 1;
+        if *left < 0 {
+            change.came.push(provider);
+        }
+    }
+    for provider in &before.providers {
+        let left = counts.entry(provider).or_default();
+        if *left > 0 {
+            *left -= 1;
+            change.gone.push(provider);
+        }
+    }
+    Some(serde_json::to_vec(&change).ok()?.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+
+    fn list(version: u32, values: &[&str]) -> Bytes {
+        let providers = values.iter();
+        let providers =
+            providers.map(|value| format!(r#"{{"value":"{value}","zone":"z","app":""}}"#));
+        let providers = providers.collect::<Vec<_>>().join(",");
+        let service = r#""service":"shop","instanceId":"i","group":"g""#;
+        format!(r#"{{{service},"version":"{version}","providers":[{providers}]}}"#).into()
+    }
+
+    #[test]
+    fn a_change_names_who_came_and_who_went_as_often_as_they_did() {
+        let change = |before: &[&str], now: &[&str]| {
+            let told = between(&list(1, before), &list(2, now)).expect("short lists");
+            String::from_utf8(told.to_vec()).expect("text")
+        };
+
+        assert_eq!(
+            change(&["a", "b", "b"], &["b", "c"]),
+            r#"{"version":"2","after":"1","came":[{"value":"c","zone":"z","app":""}],"gone":[{"value":"a","zone":"z","app":""},{"value":"b","zone":"z","app":""}]}"#
+        );
+        assert_eq!(
+            change(&["a"], &["a", "a"]),
+            r#"{"version":"2","after":"1","came":[{"value":"a","zone":"z","app":""}],"gone":[]}"#
+        );
+        let long = "x".repeat(COMPARED_BYTES_MAX);
+        assert_eq!(between(&list(1, &[]), &list(2, &[&long])), None);
+    }
+
+    #[test]
+    fn what_many_want_is_made_once() {
+        let (one, other) = (list(1, &["a"]), list(1, &["a"]));
+        let (once, made) = (Once::default(), Cell::new(0));
+        let make = || {
+            made.set(made.get() + 1);
+            Some(Bytes::new())
+        };
+
+        once.made(&[&one], make);
+        once.made(&[&one.clone()], make);
+        assert_eq!(made.get(), 1);
+
+        once.made(&[&other], make);
+        once.made(&[&other, &one], make);
+        once.forget();
+        once.made(&[&other, &one], make);
+        assert_eq!(made.get(), 4);
+    }
+}

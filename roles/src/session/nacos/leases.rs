@@ -1,0 +1,124 @@
+//! Providers that are brought by plain HTTP: each stays for as long as was said, and is said again before that is over.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use hyper::StatusCode;
+use rollcall_core::auth::Right;
+use rollcall_core::machine::Instant;
+use rollcall_core::model::names::{DataInfoId, RegisterId};
+use rollcall_core::protocol::nacos::Form;
+use rollcall_io::clock::Clock;
+use rollcall_io::executor::rt;
+use rollcall_io::net::EndedBy;
+
+use super::calls::taken;
+use super::http::Refused;
+use super::{Connection, Ends, Nacos, rights};
+
+/// Unless its provider says otherwise.
+const USUAL: Duration = Duration::from_secs(30);
+const LONGEST: Duration = Duration::from_secs(3_600);
+
+/// By service and provider.
+pub(super) type Leases = RefCell<BTreeMap<(DataInfoId, RegisterId), Lease>>;
+
+pub(super) struct Lease {
+    connection: Rc<Connection>,
+    value: String,
+    said_at: Instant,
+    ttl: Duration,
+}
+
+impl Nacos {
+    /// Has a service provided by `value` for a while; says for how long.
+    pub(super) async fn lease(
+        self: &Rc<Self>,
+        service: DataInfoId,
+        (provider, value): (&str, &str),
+        form: &Form,
+        ends: Ends,
+    ) -> Result<Duration, Refused> {
+        self.allow_id(form, Right::Publish, &service)?;
+        let ttl = match form.value("ttl").map(str::parse) {
+            None => USUAL,
+            Some(Ok(seconds)) if (1..=LONGEST.as_secs()).contains(&seconds) => {
+                Duration::from_secs(seconds)
+            }
+            Some(_) => {
+                let why = format!("ttl must be 1 to {} seconds", LONGEST.as_secs());
+                return Err(Refused(StatusCode::BAD_REQUEST, why));
+            }
+        };
+        let key = (service, self.provider_id(provider, rights::shown_by(form)));
+        let known = self.leases.borrow().get(&key).map(|lease| {
+            let is_over = lease.connection.line.is_cut();
+            (Rc::clone(&lease.connection), is_over, lease.value == value)
+        });
+        let unable = |why| Refused(StatusCode::SERVICE_UNAVAILABLE, why);
+        let (connection, is_said) = match known {
+            Some((connection, false, is_same)) => (connection, is_same),
+            _ => (self.visit(ends, None).map_err(unable)?, false),
+        };
+        if !is_said {
+            let (service, id) = &key;
+            let answer = self.put(&connection, service, id, value);
+            let seen = self.see_to(&connection, service, (id, value), answer).await;
+            if let Err(why) = seen {
+                connection.line.cut(EndedBy::Peer);
+                return Err(unable(why));
+            }
+        }
+        let lease = Lease {
+            connection,
+            value: value.to_owned(),
+            said_at: Clock::monotonic(),
+            ttl,
+        };
+        // Bounded by the clients that an address may have.
+        self.leases.borrow_mut().insert(key, lease);
+        Ok(ttl)
+    }
+
+    /// Has it provided so no more.
+    pub(super) async fn end_lease(
+        &self,
+        service: DataInfoId,
+        provider: &str,
+        form: &Form,
+    ) -> Result<(), Refused> {
+        self.allow_id(form, Right::Publish, &service)?;
+        let key = (service, self.provider_id(provider, rights::shown_by(form)));
+        let Some(lease) = self.leases.borrow_mut().remove(&key) else {
+            let why = "provider not found: it was not registered on this node with this access key, or its TTL expired";
+            return Err(Refused(StatusCode::NOT_FOUND, why.to_owned()));
+        };
+        self.take_out(&key, &lease.connection).await;
+        Ok(())
+    }
+
+    async fn take_out(&self, (service, id): &(DataInfoId, RegisterId), by: &Rc<Connection>) {
+        // What nobody takes back ends with the connection.
+        let _ = taken(self.withdraw(by, service, id)).await;
+        by.line.cut(EndedBy::Peer);
+    }
+
+    /// Takes out those whose time is over.
+    pub(super) fn look_at_leases(self: &Rc<Self>, now: Instant) {
+        // Nobody could say it again while this core stood still.
+        let heard_all_since = self.stood_still_at.get();
+        self.leases.borrow_mut().retain(|key, lease| {
+            let connection = &lease.connection;
+            // Its own silence says nothing.
+            connection.be_heard(now);
+            let is_over = now.since(lease.said_at.max(heard_all_since)) >= lease.ttl;
+            if is_over {
+                let (nacos, key, by) = (Rc::clone(self), key.clone(), Rc::clone(connection));
+                rt::spawn(async move { nacos.take_out(&key, &by).await });
+            }
+            !is_over && !connection.line.is_cut()
+        });
+    }
+}

@@ -1,0 +1,133 @@
+//! Subscribers that hold no connection: they ask every few seconds, and are told of changes by datagram in between.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use rollcall_core::limits;
+use rollcall_core::machine::Instant;
+use rollcall_core::model::names::{DataInfoId, RegisterId};
+use rollcall_core::protocol::nacos::{Service, Wanted};
+use rollcall_io::clock::Clock;
+use rollcall_io::datagrams::Datagrams;
+use rollcall_io::net::EndedBy;
+
+use super::{Connection, Ends, Nacos};
+
+/// By the address where each takes datagrams; its port is 0 if it takes none.
+pub(super) type Askers = RefCell<BTreeMap<SocketAddr, Rc<Asker>>>;
+
+pub(super) struct Asker {
+    connection: Rc<Connection>,
+    asked_at: Cell<Instant>,
+    /// What it is told of.
+    follows: RefCell<BTreeMap<(DataInfoId, Wanted), Followed>>,
+}
+
+struct Followed {
+    service: Service,
+    register_id: RegisterId,
+    asked_at: Instant,
+}
+
+impl Nacos {
+    /// A service as it is now. Whoever takes datagrams is told of each change for a while.
+    pub(super) async fn poll(
+        self: &Rc<Self>,
+        (peer, local): Ends,
+        port: u16,
+        service: &Service,
+        wanted: Wanted,
+    ) -> Result<Bytes, String> {
+        let asks_from = SocketAddr::new(peer.ip(), port);
+        let asks_from = match self.may_tell(asks_from) {
+            true => asks_from,
+            false => SocketAddr::new(peer.ip(), 0),
+        };
+        let asker = self.asker((asks_from, local))?;
+        let now = Clock::monotonic();
+        asker.asked_at.set(now);
+        let id = service.data_info_id(&mut self.names.borrow_mut());
+        let key = (id, wanted.clone());
+        let followed = match asker.follows.borrow_mut().get_mut(&key) {
+            Some(followed) => {
+                followed.asked_at = now;
+                true
+            }
+            None => asks_from.port() == 0,
+        };
+        let connection = &asker.connection;
+        if followed {
+            return self.query(connection, service, wanted).await;
+        }
+        let register_id = format!("{}#{}", connection.name, connection.next_number());
+        let register_id = RegisterId::new(&register_id);
+        let followed = Followed {
+            service: service.clone(),
+            register_id: register_id.clone(),
+            asked_at: now,
+        };
+        asker.follows.borrow_mut().insert(key.clone(), followed);
+        let list = self.follow(connection, service, (register_id, wanted), true);
+        let list = list.await;
+        if list.is_err() {
+            asker.follows.borrow_mut().remove(&key);
+        }
+        list
+    }
+
+    /// Forgets what nobody asked for lately.
+    pub(super) fn look_at_askers(&self, now: Instant) {
+        let is_asked = |at: Instant| now.since(at) < limits::NACOS_ASKED_MAX;
+        self.askers.borrow_mut().retain(|_, asker| {
+            let Asker {
+                connection,
+                asked_at,
+                follows,
+            } = &**asker;
+            connection.be_heard(now);
+            follows.borrow_mut().retain(|(_, wanted), followed| {
+                let stays = is_asked(followed.asked_at);
+                if !stays {
+                    let what = (followed.register_id.clone(), wanted.clone());
+                    drop(self.unfollow(connection, &followed.service, what));
+                }
+                stays
+            });
+            if !is_asked(asked_at.get()) {
+                connection.line.cut(EndedBy::Peer);
+            }
+            !connection.line.is_cut()
+        });
+    }
+
+    /// Whether there is room for one more who is told by datagram; each takes descriptors.
+    fn may_tell(&self, peer: SocketAddr) -> bool {
+        let askers = self.askers.borrow();
+        let of_address = SocketAddr::new(peer.ip(), 1)..=SocketAddr::new(peer.ip(), u16::MAX);
+        let is_known = askers.contains_key(&peer);
+        is_known
+            || askers.len() < limits::NACOS_TOLD_MAX
+                && askers.range(of_address).count() < limits::NACOS_TOLD_PER_ADDRESS_MAX
+    }
+
+    fn asker(self: &Rc<Self>, (peer, local): Ends) -> Result<Rc<Asker>, String> {
+        let mut askers = self.askers.borrow_mut();
+        let known = askers.get(&peer);
+        if let Some(known) = known.filter(|it| !it.connection.line.is_cut()) {
+            return Ok(Rc::clone(known));
+        }
+        // Datagrams go nowhere but to the address that asks: nobody can have them sent to others.
+        let datagrams = (peer.port() != 0).then(|| Datagrams::between(local.ip(), peer));
+        let datagrams = datagrams.transpose().map_err(|error| error.to_string())?;
+        let asker = Rc::new(Asker {
+            connection: self.visit((peer, local), datagrams)?,
+            asked_at: Cell::default(),
+            follows: RefCell::default(),
+        });
+        askers.insert(peer, Rc::clone(&asker));
+        Ok(asker)
+    }
+}

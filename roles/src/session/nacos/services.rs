@@ -1,0 +1,143 @@
+//! What clients set of a service as a whole: it is stored with what operators set, and told with the service's next list, which goes out at once.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use rollcall_core::limits;
+use rollcall_core::meta::MetaState;
+use rollcall_core::model::names::DataInfoId;
+use rollcall_core::protocol::nacos::instance::{DEFAULT_CLUSTER, metadata_of};
+use rollcall_core::protocol::nacos::settings::Check;
+use rollcall_core::protocol::nacos::{Form, Persistent, Service, Settings};
+use rollcall_io::executor::rt;
+use serde::Deserialize;
+
+use super::Nacos;
+
+impl Nacos {
+    /// What is set of a service; nothing if nobody has set something.
+    pub(super) fn settings_of(&self, service: &Service) -> Option<Settings> {
+        let service = service.data_info_id(&mut self.names.borrow_mut());
+        self.settings.borrow().get(&service).cloned()
+    }
+
+    /// How it is found out whether a persistent instance lives.
+    pub(super) fn check_of(&self, persistent: &Persistent) -> Check {
+        let settings = self.settings_of(&persistent.service);
+        let checks = settings.map_or_else(BTreeMap::new, |settings| settings.checks);
+        let check = checks.get(&persistent.instance.cluster);
+        check.cloned().unwrap_or_default()
+    }
+
+    /// What is set of a service may be another.
+    pub(super) fn follow_settings(&self, service: DataInfoId, stored: &MetaState) {
+        let held = stored.provided(&Settings::id(&service));
+        let mut all = self.settings.borrow_mut();
+        match held.and_then(|held| held.value.as_ref()) {
+            Some(_) => drop(all.insert(service.clone(), Settings::of(&service, stored))),
+            None => drop(all.remove(&service)),
+        }
+    }
+
+    /// Has the list of a service go out again, when all nodes know what was set.
+    pub(crate) fn renew_later(self: &Rc<Self>, service: DataInfoId) {
+        let nacos = Rc::clone(self);
+        rt::spawn(async move {
+            rt::sleep(limits::NACOS_SETTINGS_KNOWN_AFTER).await;
+            // Bounded by what is stored, which is bounded.
+            nacos.renewed.borrow_mut().push(service);
+            nacos.ringer.ring_if_asleep();
+        });
+    }
+
+    /// The services whose lists are to go out again.
+    pub(crate) fn take_renewed(&self) -> Vec<DataInfoId> {
+        self.renewed.take()
+    }
+}
+
+/// What is set of a service, changed as the parameters say.
+pub(super) fn changed(mut settings: Settings, form: &Form) -> Result<Settings, String> {
+    if let Some(threshold) = form.value("protectThreshold") {
+        let number = threshold.parse().ok();
+        let number = number.filter(|number| (0.0..=1.0).contains(number));
+        settings.protect_threshold = number.ok_or_else(|| {
+            format!("invalid protectThreshold {threshold:?}: expected a number from 0 to 1")
+        })?;
+    }
+    if let Some(metadata) = form.value("metadata") {
+        settings.metadata = metadata_of(metadata)?.into_iter().collect();
+    }
+    if let Some(checker) = form.value("healthChecker") {
+        let cluster = form.value("clusterName").unwrap_or(DEFAULT_CLUSTER);
+        settings.checks.insert(cluster.to_owned(), check(checker)?);
+    }
+    Ok(settings)
+}
+
+/// As clients write it: `{"type":"HTTP","path":"/health"}`.
+fn check(text: &str) -> Result<Check, String> {
+    #[derive(Deserialize)]
+    struct Checker {
+        r#type: String,
+        #[serde(default)]
+        path: String,
+    }
+    let checker: Checker =
+        serde_json::from_str(text).map_err(|error| format!("invalid healthChecker: {error}"))?;
+    let is_path =
+        checker.path.starts_with('/') && checker.path.bytes().all(|it| it.is_ascii_graphic());
+    match checker.r#type.to_ascii_uppercase().as_str() {
+        "TCP" => Ok(Check::Tcp),
+        "NONE" => Ok(Check::None),
+        "HTTP" if is_path => Ok(Check::Http { path: checker.path }),
+        "HTTP" => Err(format!(
+            "invalid healthChecker path {:?}: expected a path that starts with / and has only visible ASCII characters",
+            checker.path
+        )),
+        other => Err(format!(
+            "unsupported healthChecker type {other:?}: expected TCP, HTTP or NONE"
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn set(pairs: &[(&str, &str)]) -> Result<Settings, String> {
+        changed(Settings::default(), &Form::new(pairs.iter().copied()))
+    }
+
+    #[test]
+    fn parameters_say_what_is_set() {
+        let checker = r#"{"type":"Http","path":"/health?a=b","headers":""}"#;
+        let settings = set(&[
+            ("protectThreshold", "0.5"),
+            ("metadata", "a=b"),
+            ("clusterName", "EAST"),
+            ("healthChecker", checker),
+        ]);
+
+        let settings = settings.expect("it is understood");
+
+        assert_eq!(settings.protect_threshold, 0.5);
+        assert_eq!(settings.metadata["a"], "b");
+        let path = "/health?a=b".to_owned();
+        assert_eq!(settings.checks["EAST"], Check::Http { path });
+        for wrong in [
+            ("protectThreshold", "2"),
+            ("protectThreshold", "NaN"),
+            ("metadata", "{"),
+            ("healthChecker", r#"{"type":"MYSQL"}"#),
+            // It would say more than one line.
+            (
+                "healthChecker",
+                r#"{"type":"HTTP","path":"/ HTTP/1.0\r\nX: y"}"#,
+            ),
+            ("healthChecker", r#"{"type":"HTTP"}"#),
+        ] {
+            assert!(set(&[wrong]).is_err(), "{wrong:?}");
+        }
+    }
+}
