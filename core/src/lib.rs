@@ -16,6 +16,7 @@ pub mod auth;
 pub mod client;
 
 pub mod data;
+pub mod engine;
 pub mod meta;
 pub mod session;
 

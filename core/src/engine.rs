@@ -1,0 +1,292 @@
+//! The engine of one core: a [`Session`], a [`Data`] shard, and the routing between them.
+//!
+//! Production, the simulator and the benchmarks all drive this type, so they share one order of events.
+//!
+//! ```text
+//! sockets, cores ──► queue ──► Session ──┬─► Data ──┬─► Session
+//!                                        │          └─► output: disk, peers, reports
+//!                                        └─► output: clients, cores, federation, peers
+//! ```
+//!
+//! Session events and session effects are both processed in batches, which keeps the memory they need in the cache. One turn of a driver is:
+//! [`Engine::set_time`], any number of inputs, [`Engine::settle`], [`Engine::handle_due`], then drain [`Engine::output`].
+
+mod observer;
+mod output;
+
+use std::sync::Arc;
+
+use crate::cluster::peer_message::Parcel;
+use crate::cluster::slots::Table;
+use crate::data::{self, Data};
+use crate::limits;
+use crate::machine::{Instant, Machine, Now};
+use crate::model::names::{ConnectId, DataInfoId, Incarnation, Member, NodeId};
+use crate::session::{self, Session};
+use crate::support::tables::Seed;
+
+pub use observer::{NoObserver, Observer};
+pub use output::{ClientEffect, FederationEffect, Output};
+
+/// Rounds of timeouts in one turn, after which the driver serves its sockets again.
+const ROUNDS_PER_TURN: usize = 3;
+/// Queued events at which the session handles them. It prefetches for the whole batch, so it waits for memory only once.
+const EVENT_BATCH: usize = 16;
+/// Pending session effects at which they are routed, while they are still in the L1 cache.
+const EFFECT_BATCH: usize = 64;
+
+/// What an engine needs to know to join a cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct EngineOptions {
+    /// The node and core that the engine runs on.
+    pub me: Member,
+    /// The number of data cores of the node.
+    pub cores: u16,
+    /// Seeds the hash tables that the session creates when it joins.
+    pub seed: Seed,
+}
+
+/// The session and the data shard of one core.
+#[derive(Debug)]
+pub struct Engine<O = NoObserver> {
+    /// What the driver has to carry out. It drains every queue in each turn.
+    pub output: Output,
+    /// Sees what the session and the shard receive and what the shard sends.
+    pub observer: O,
+    options: EngineOptions,
+    /// The time of the current turn.
+    now: Now,
+    session: Session,
+    data: Data,
+    /// The incarnation under which this core talks to peers. `None` until the first slot table.
+    incarnation: Option<Incarnation>,
+    /// Events that the session has not handled yet; at most `EVENT_BATCH`.
+    queued: Vec<session::Event>,
+    /// Effects of the session that are not routed yet.
+    session_effects: Vec<session::Effect>,
+    /// Effects of the shard that are not routed yet.
+    data_effects: Vec<data::Effect>,
+    /// Swapped with `session_effects` while those are routed, so that both keep their capacity.
+    routing: Vec<session::Effect>,
+}
+
+impl<O: Observer> Engine<O> {
+    /// Creates an engine. It is standalone until [`Self::install_table`].
+    pub fn new(
+        options: EngineOptions,
+        now: Now,
+        session: Session,
+        data: Data,
+        observer: O,
+    ) -> Self {
+        Self {
+            output: Output::default(),
+            observer,
+            options,
+            now,
+            session,
+            data,
+            incarnation: None,
+            queued: Vec::with_capacity(EVENT_BATCH),
+            session_effects: Vec::new(),
+            data_effects: Vec::new(),
+            routing: Vec::new(),
+        }
+    }
+
+    /// Sets the time at which everything is handled from here on, including events that are already queued.
+    pub fn set_time(&mut self, now: Now) {
+        self.now = now;
+    }
+
+    /// The time of the current turn.
+    pub fn now(&self) -> Now {
+        self.now
+    }
+
+    /// The session, after it has handled all queued events.
+    pub fn session(&mut self) -> &mut Session {
+        self.handle_queued();
+        &mut self.session
+    }
+
+    /// The session as it is, without the events that are still queued.
+    pub fn peek_session(&self) -> &Session {
+        &self.session
+    }
+
+    /// The data shard.
+    pub fn data(&self) -> &Data {
+        &self.data
+    }
+
+    /// The data shard, for calls that have no effects.
+    pub fn data_mut(&mut self) -> &mut Data {
+        &mut self.data
+    }
+
+    /// Queues an event for the session. A full batch of events is handled at once, and a full batch of effects is routed at once.
+    pub fn enqueue(&mut self, event: session::Event) {
+        self.queued.push(event);
+        if self.queued.len() >= EVENT_BATCH {
+            self.handle_queued();
+        }
+        if self.session_effects.len() >= EFFECT_BATCH {
+            self.settle();
+        }
+    }
+
+    /// Has the session handle all queued events. Its effects wait for [`Self::settle`].
+    pub fn handle_queued(&mut self) {
+        self.session.look_ahead(&self.queued);
+        for event in self.queued.drain(..) {
+            self.observer
+                .on_session_event(self.now, &mut self.session, &event);
+            self.session
+                .handle(self.now, event, &mut self.session_effects);
+        }
+    }
+
+    /// Whether a request of this connection for this service may be queued. If not, the connection is parked until [`ClientEffect::Resume`].
+    pub fn admit(&mut self, connect_id: ConnectId, data_info_id: &DataInfoId) -> bool {
+        // Each queued request may use up a credit first.
+        self.session.has_credit(data_info_id, self.queued.len())
+            || self.session().admit(connect_id, data_info_id)
+    }
+
+    /// Has the shard handle an event. Its effects wait for [`Self::route_data_effects`], which a round of timeouts also calls.
+    pub fn handle_data_event(&mut self, mut event: data::Event) {
+        if self
+            .observer
+            .on_data_event(self.now, &self.data, &mut event)
+        {
+            self.data.handle(self.now, event, &mut self.data_effects);
+            self.observer.after_data_step(&self.data);
+        }
+    }
+
+    /// Installs a slot table; the first one joins the cluster. The shard gets it before the session, which may send to the shard in response.
+    pub fn install_table(&mut self, incarnation: Incarnation, table: &Arc<Table>) {
+        self.settle();
+        if let Some(previous) = self.incarnation.replace(incarnation) {
+            if previous != incarnation {
+                self.data.live_anew(incarnation);
+                self.session.live_anew(incarnation);
+            }
+            self.handle_data_event(data::Event::Table(Arc::clone(table)));
+            self.route_data_effects();
+            self.enqueue(session::Event::Table(Arc::clone(table)));
+        } else {
+            let EngineOptions { me, cores, seed } = self.options;
+            let place = data::Place {
+                me,
+                incarnation,
+                cores,
+            };
+            self.data
+                .join(self.now, place, Arc::clone(table), &mut self.data_effects);
+            self.route_data_effects();
+            self.session
+                .join(self.now, seed, Arc::clone(table), &mut self.session_effects);
+        }
+        self.settle();
+    }
+
+    /// Takes a message from a peer about a slot of this core.
+    pub fn on_peer_message(&mut self, node: NodeId, parcel: Box<Parcel>) {
+        if parcel.content.is_for_session() {
+            self.enqueue(session::Event::FromNode { node, parcel });
+        } else {
+            self.handle_data_event(data::Event::FromNode { node, parcel });
+        }
+    }
+
+    /// The link to a peer was established, so messages that were in flight before may be lost.
+    pub fn on_linked(&mut self, node: NodeId) {
+        self.settle();
+        self.handle_data_event(data::Event::Linked(node));
+        self.route_data_effects();
+        self.enqueue(session::Event::Linked(node));
+    }
+
+    /// Routes the shard's effects to the session and to the output.
+    pub fn route_data_effects(&mut self) {
+        for mut effect in self.data_effects.drain(..) {
+            if !self.observer.on_data_effect(self.now, &mut effect) {
+                continue;
+            }
+            match effect {
+                data::Effect::ToSession { message, .. } => {
+                    let event = session::Event::FromData(message);
+                    self.session
+                        .handle(self.now, event, &mut self.session_effects);
+                }
+                data::Effect::Disk { lane, operation } => self.output.disk.push((lane, operation)),
+                data::Effect::Report(report) => self.output.reports.push(report),
+                data::Effect::ToNode { node, parcel } => self.output.peers.push((node, parcel)),
+                data::Effect::ToMeta(report) => self.output.owner_reports.push(report),
+            }
+        }
+    }
+
+    /// Handles queued events, then routes effects between the session and the shard until the session has none left.
+    pub fn settle(&mut self) {
+        self.handle_queued();
+        while !self.session_effects.is_empty() {
+            std::mem::swap(&mut self.session_effects, &mut self.routing);
+            for effect in self.routing.drain(..) {
+                if let Some(mut event) = self.output.route(self.options.me, effect)
+                    && self
+                        .observer
+                        .on_data_event(self.now, &self.data, &mut event)
+                {
+                    self.data.handle(self.now, event, &mut self.data_effects);
+                    self.observer.after_data_step(&self.data);
+                }
+            }
+            self.route_data_effects();
+        }
+    }
+
+    /// Handles what is due (merged changes, pushes, the journal) up to the limit of one turn. Returns whether anything was due.
+    pub fn handle_due(&mut self) -> bool {
+        let mut worked = false;
+        let limit = self.output.local_len() + limits::FANOUT_SLICE;
+        for _ in 0..ROUNDS_PER_TURN {
+            // More than one slice of pushes would keep requests waiting.
+            if !self.is_due() || self.output.local_len() >= limit {
+                break;
+            }
+            worked = true;
+            self.handle_timeouts();
+        }
+        worked
+    }
+
+    /// Runs one round of timeouts, due or not: first the shard's, then the session's.
+    pub fn handle_timeouts(&mut self) {
+        self.data.handle_timeout(self.now, &mut self.data_effects);
+        self.observer.after_data_step(&self.data);
+        self.route_data_effects();
+        self.settle();
+        self.session
+            .handle_timeout(self.now, &mut self.session_effects);
+        self.settle();
+    }
+
+    /// When something is due next, unless an input comes first.
+    pub fn next_timeout(&self) -> Option<Instant> {
+        [self.session.next_timeout(), self.data.next_timeout()]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    fn is_due(&self) -> bool {
+        self.next_timeout()
+            .is_some_and(|at| at <= self.now.monotonic)
+    }
+}
+
+#[cfg(test)]
+mod tests;

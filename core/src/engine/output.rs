@@ -1,0 +1,158 @@
+//! What an engine asks its driver to do, with one queue per consumer.
+//!
+//! Each queue's type holds only what that consumer can carry out. Order is kept within a queue; the queues are independent of each other.
+
+use std::net::SocketAddr;
+
+use crate::cluster::peer_message::Parcel;
+use crate::data::journal::{self, Operation};
+use crate::data::{self, OwnerReport, Report};
+use crate::model::names::{ConnectId, CoreId, DataInfoId, Member, Name, NodeId};
+use crate::session;
+use crate::session::answer::{Answer, ReplyTo};
+use crate::session::lane::Lane;
+
+/// The effects that leave an engine. The driver drains all queues in every turn, which bounds them.
+#[derive(Debug, Default)]
+pub struct Output {
+    /// Effects on client connections of this core.
+    pub clients: Vec<ClientEffect>,
+    /// Messages to other cores of this node.
+    pub cores: Vec<(CoreId, Lane)>,
+    /// Changes to the subscriptions in other data centers.
+    pub federation: Vec<FederationEffect>,
+    /// For each admin request over Bolt, the addresses of the clients that it took offline. To be logged.
+    pub taken_offline: Vec<Vec<SocketAddr>>,
+    /// Messages of the session and the shard to other nodes.
+    pub peers: Vec<(NodeId, Box<Parcel>)>,
+    /// Journal operations. The result of each comes back as a data event.
+    pub disk: Vec<(journal::Lane, Operation)>,
+    /// Conditions of the shard to report to operators.
+    pub reports: Vec<Report>,
+    /// Progress of slot ownership to report to meta.
+    pub owner_reports: Vec<OwnerReport>,
+}
+
+/// An effect on one client connection.
+#[derive(Debug)]
+pub enum ClientEffect {
+    /// Send the response to a request.
+    Answer {
+        /// The connection that sent the request.
+        connect_id: ConnectId,
+        /// The framing and id of the request.
+        reply_to: ReplyTo,
+        /// The response.
+        answer: Answer,
+    },
+    /// Send a push. [`session::Session::write_push`] produces its bytes.
+    Push {
+        /// The subscriber's connection.
+        connect_id: ConnectId,
+        /// Identifies the push on that connection.
+        request_id: u32,
+    },
+    /// Offer the parked request of this connection again: its home core has credit.
+    Resume(ConnectId),
+    /// Close this connection at an operator's request.
+    Close(ConnectId),
+}
+
+impl ClientEffect {
+    /// The connection that the effect is for.
+    pub fn connect_id(&self) -> ConnectId {
+        match *self {
+            Self::Answer { connect_id, .. }
+            | Self::Push { connect_id, .. }
+            | Self::Resume(connect_id)
+            | Self::Close(connect_id) => connect_id,
+        }
+    }
+}
+
+/// A change to the subscriptions that this core holds in other data centers.
+#[derive(Debug)]
+pub enum FederationEffect {
+    /// Subscribe to a service, and subscribe again after every reconnect.
+    Follow {
+        /// The remote data center.
+        center: Name,
+        /// The service.
+        data_info_id: DataInfoId,
+    },
+    /// End that subscription.
+    Unfollow {
+        /// The remote data center.
+        center: Name,
+        /// The service.
+        data_info_id: DataInfoId,
+    },
+}
+
+impl Output {
+    /// The number of session effects that the driver carries out on this node.
+    #[inline]
+    pub(super) fn local_len(&self) -> usize {
+        self.clients.len() + self.cores.len() + self.federation.len() + self.taken_offline.len()
+    }
+
+    /// Queues an effect of the session `me` for its consumer. If that is the local shard, returns the event for it instead.
+    #[inline]
+    pub(super) fn route(&mut self, me: Member, effect: session::Effect) -> Option<data::Event> {
+        use session::Effect;
+
+        match effect {
+            Effect::ToData { message, .. } => {
+                return Some(data::Event::FromSession {
+                    session: me,
+                    message,
+                });
+            }
+            Effect::Declare { slot, declare } => {
+                return Some(data::Event::Declared {
+                    session: me,
+                    slot,
+                    declare,
+                });
+            }
+            Effect::Expel(clients) => return Some(data::Event::Expel(clients)),
+            Effect::HoldGraces(is_on) => return Some(data::Event::HoldGraces(is_on)),
+            Effect::Answer {
+                connect_id,
+                reply_to,
+                answer,
+            } => self.clients.push(ClientEffect::Answer {
+                connect_id,
+                reply_to,
+                answer,
+            }),
+            Effect::Push {
+                connect_id,
+                request_id,
+            } => self.clients.push(ClientEffect::Push {
+                connect_id,
+                request_id,
+            }),
+            Effect::Resume(connect_id) => self.clients.push(ClientEffect::Resume(connect_id)),
+            Effect::Close(connect_id) => self.clients.push(ClientEffect::Close(connect_id)),
+            Effect::TakenOff(clients) => self.taken_offline.push(clients),
+            Effect::ToCore { core, message } => self.cores.push((core, message)),
+            Effect::ToNode { node, parcel } => self.peers.push((node, parcel)),
+            Effect::Follow {
+                center,
+                data_info_id,
+            } => self.federation.push(FederationEffect::Follow {
+                center,
+                data_info_id,
+            }),
+            Effect::Unfollow {
+                center,
+                data_info_id,
+            } => self.federation.push(FederationEffect::Unfollow {
+                center,
+                data_info_id,
+            }),
+        }
+        None
+    }
+}

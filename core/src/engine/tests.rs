@@ -1,0 +1,161 @@
+//! Tests of the engine's batching.
+
+use crate::data::journal::Journal;
+use crate::model::names::{CoreId, DEFAULT_ZONE, Name, RegisterId, Scope};
+use crate::model::version::DatumVersion;
+use crate::protocol::bolt;
+use crate::session::answer::ReplyTo;
+use crate::session::request::{Declared, Request};
+use crate::session::{Event, Place, Rules};
+
+use super::*;
+
+const CONNECTION: ConnectId = ConnectId {
+    core: CoreId(0),
+    slot: 0,
+    generation: 1,
+};
+
+fn engine() -> Engine {
+    let node = NodeId(1);
+    let core = CoreId(0);
+    let me = Member { node, core };
+    let place = Place::alone(me, 7, 1);
+    let session = Session::with_rules(place, Seed(7), Rules::default());
+    let floor = DatumVersion::NOTHING_KNOWN;
+    let data = Data::new(Seed(7), floor, Journal::off());
+    let options = EngineOptions {
+        me,
+        cores: 1,
+        seed: Seed(7),
+    };
+    let now = Now {
+        monotonic: Instant(1_000_000_000),
+        wall_ms: 1_800_000_000_000,
+    };
+    Engine::new(options, now, session, data, NoObserver)
+}
+
+fn opened() -> Event {
+    let end = "127.0.0.1:5000".parse().expect("an address");
+    Event::Opened {
+        connect_id: CONNECTION,
+        stamp: 1,
+        peer: end,
+        local: end,
+    }
+}
+
+fn declared(number: usize) -> Declared {
+    Declared {
+        data_info_id: DataInfoId::new("service", "", ""),
+        register_id: RegisterId::new(&number.to_string()),
+        version: 1,
+        timestamp: 1,
+        zone: Name::from(DEFAULT_ZONE),
+        app: Name::from("app"),
+    }
+}
+
+fn request_event(request: Request) -> Event {
+    Event::Asked {
+        connect_id: CONNECTION,
+        reply_to: ReplyTo {
+            protocol: bolt::Protocol::V1,
+            codec: bolt::CODEC_HESSIAN,
+            request_id: 1,
+            one_way: false,
+        },
+        request,
+    }
+}
+
+fn publish(number: usize) -> Event {
+    request_event(Request::Publisher {
+        declared: declared(number),
+        boxes: Some(["one"].into_iter().collect()),
+    })
+}
+
+fn subscribe() -> Event {
+    request_event(Request::Subscriber {
+        declared: declared(0),
+        scope: Scope::DataCenter,
+        takes_packed: false,
+        registers: true,
+    })
+}
+
+#[test]
+fn events_are_handled_in_batches_and_before_the_session_is_accessed() {
+    let mut engine = engine();
+
+    engine.enqueue(opened());
+    assert_eq!(engine.queued.len(), 1);
+    assert!(engine.session().peer(CONNECTION).is_some());
+    assert!(engine.queued.is_empty());
+
+    for number in 1..EVENT_BATCH {
+        engine.enqueue(publish(number));
+    }
+    assert!(engine.session_effects.is_empty());
+    engine.enqueue(publish(EVENT_BATCH));
+    assert_eq!(engine.session_effects.len(), EVENT_BATCH);
+}
+
+#[test]
+fn a_full_batch_of_effects_is_routed_while_events_are_queued() {
+    let mut engine = engine();
+    engine.enqueue(opened());
+
+    for number in 0..2 * EFFECT_BATCH {
+        engine.enqueue(publish(number));
+    }
+
+    assert!(engine.output.clients.len() >= EFFECT_BATCH, "answers");
+    assert!(engine.session_effects.len() < EFFECT_BATCH);
+}
+
+#[test]
+fn a_turn_full_of_responses_still_pushes() {
+    let mut engine = engine();
+    engine.enqueue(opened());
+    engine.enqueue(subscribe());
+    engine.settle();
+    while engine.handle_due() {}
+    let first = engine
+        .output
+        .clients
+        .drain(..)
+        .find_map(|effect| match effect {
+            ClientEffect::Push { request_id, .. } => Some(request_id),
+            _ => None,
+        });
+    let request_id = first.expect("a first push");
+    let session = engine.session();
+    let written = session.write_push(CONNECTION, request_id, &mut Vec::new());
+    assert!(written.is_some());
+    engine.enqueue(Event::Sent {
+        connect_id: CONNECTION,
+        request_id,
+    });
+    engine.enqueue(Event::Acknowledged {
+        connect_id: CONNECTION,
+        request_id,
+        delivered: true,
+    });
+
+    for number in 1..=2 * limits::FANOUT_SLICE {
+        engine.enqueue(publish(number));
+    }
+    engine.settle();
+    assert!(
+        engine.output.clients.len() >= limits::FANOUT_SLICE,
+        "answers"
+    );
+
+    engine.handle_due();
+
+    let is_push = |effect: &ClientEffect| matches!(effect, ClientEffect::Push { .. });
+    assert!(engine.output.clients.iter().any(is_push));
+}
