@@ -1,12 +1,14 @@
 //! The command line.
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
+pub(crate) mod roster;
 
 use clap::{Args as Group, Parser, Subcommand};
 
-use crate::harness::target::Kind;
-use crate::scenarios::publish;
+use crate::harness::kind::Kind;
+use crate::harness::options::Common;
+
+/// Default size of a published value.
+pub(crate) const TEXT_BYTES: usize = 64;
 
 /// Loads a registry and reports what it takes.
 #[derive(Debug, Parser)]
@@ -16,35 +18,6 @@ pub(crate) struct Args {
     pub(crate) scenario: Scenario,
     #[command(flatten)]
     pub(crate) common: Common,
-}
-
-/// What every scenario takes.
-#[derive(Clone, Debug, Group)]
-pub(crate) struct Common {
-    /// A server that runs already, instead of starting one.
-    #[arg(long, global = true, value_name = "ADDRESS", conflicts_with = "spawn")]
-    pub(crate) target: Option<SocketAddr>,
-    /// The server to start.
-    #[arg(long, global = true, default_value = "rollcall")]
-    pub(crate) spawn: Kind,
-    /// Servers to measure in turns with the first one.
-    #[arg(long, global = true, value_delimiter = ',')]
-    pub(crate) vs: Vec<Kind>,
-    /// Data-plane cores of the server, all on its one CPU.
-    #[arg(long, global = true, default_value_t = 1)]
-    pub(crate) cores: usize,
-    /// How often the servers take turns.
-    #[arg(long, global = true, default_value_t = 5)]
-    pub(crate) rounds: usize,
-    /// Where to write the result as JSON.
-    #[arg(long, global = true, value_name = "FILE")]
-    pub(crate) json: Option<PathBuf>,
-    /// Where to write the result as a page with plots.
-    #[arg(long, global = true, value_name = "FILE")]
-    pub(crate) html: Option<PathBuf>,
-    /// Judge only whether the server did right, not whether the figures can be trusted: for short runs on busy machines.
-    #[arg(long, global = true)]
-    pub(crate) check: bool,
 }
 
 /// What to measure.
@@ -121,7 +94,7 @@ pub(crate) struct Publish {
     #[arg(long, value_delimiter = ',', default_values_t = [1, 32])]
     pub(crate) outstanding: Vec<usize>,
     /// Published bytes of each.
-    #[arg(long, default_value_t = publish::TEXT_BYTES)]
+    #[arg(long, default_value_t = TEXT_BYTES)]
     pub(crate) payload: usize,
     /// Length of a round.
     #[arg(long, default_value_t = 1_000)]

@@ -16,10 +16,11 @@ use std::process::ExitCode;
 
 use clap::Parser;
 
-use args::{Args, Common, Scenario};
+use args::roster::Roster;
+use args::{Args, Scenario};
 use harness::host::Seats;
+use harness::options::Common;
 use harness::steal::Steal;
-use peers::roster::Roster;
 use report::Report;
 
 fn main() -> ExitCode {

@@ -8,14 +8,12 @@ mod http2;
 pub(crate) mod nacos;
 mod nats;
 mod redis;
-pub(crate) mod roster;
-pub(crate) mod server;
 mod watchers;
 mod zookeeper;
 
 use std::io::{self, ErrorKind};
 
-use crate::harness::target::Kind;
+use crate::harness::kind::Kind;
 
 /// The connection of the publisher; subscribers have those from 1.
 pub(crate) const PUBLISHER: usize = 0;

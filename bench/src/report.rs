@@ -2,7 +2,7 @@
 
 mod figures;
 mod glossary;
-mod goal;
+pub(crate) mod goal;
 mod page;
 mod plot;
 mod scale;

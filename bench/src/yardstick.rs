@@ -8,7 +8,7 @@ mod toy;
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
 
-use crate::harness::target::Kind;
+use crate::harness::kind::Kind;
 
 /// Runs a yardstick until it is ended. Speaks of its port as the product does.
 pub(crate) fn run(kind: Kind) -> io::Result<()> {

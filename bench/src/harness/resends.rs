@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::harness::clients::first_frame;
-use crate::harness::target::Kind;
+use crate::harness::kind::Kind;
 
 /// What was sent and not taken yet.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use rollcall_core::protocol::sofa::{Boxes, ReceivedData, received_data};
 use super::{Dialect, Heard, PUBLISHER};
 use crate::harness::clients::first_frame;
 use crate::harness::crowd::is_taken;
-use crate::harness::target::Kind;
+use crate::harness::kind::Kind;
 use crate::harness::wire::{self, Expected, Registration};
 
 const DATA_ID: &str = "com.example.Fanout:1.0@DEFAULT";

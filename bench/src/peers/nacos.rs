@@ -12,8 +12,8 @@ use super::http2::{
 };
 use super::{Dialect, Heard, Newest, PUBLISHER, invalid};
 use crate::harness::clients::Address;
+use crate::harness::request_load::Speaks;
 use crate::harness::target::Target;
-use crate::scenarios::nacos::Speaks;
 
 const SERVICE: &str = "com.example.Fanout";
 const GROUP: &str = "DEFAULT_GROUP";

@@ -2,7 +2,10 @@
 
 use serde_json::{Map, Value as Json, json};
 
+use super::Report;
 use super::figures::shown;
+
+const NOT_MEASURED: &str = "not measured: see the problems";
 
 /// One line of the table of numbers to reach.
 #[derive(Debug)]
@@ -37,6 +40,66 @@ pub(crate) enum Bound {
     AtMost(f64),
     /// Not below it.
     AtLeast(f64),
+}
+
+/// Adds a number that is reported without a pass mark.
+pub(crate) fn measurement(
+    report: &mut Report,
+    measure: &'static str,
+    unit: &'static str,
+    measured: Option<f64>,
+) {
+    report.goal(Goal {
+        measure,
+        measured: figure(measured),
+        unit,
+        must: None,
+        stretch: None,
+    });
+}
+
+/// Adds a number that must not be higher.
+pub(crate) fn at_most(
+    report: &mut Report,
+    measure: &'static str,
+    unit: &'static str,
+    measured: Option<f64>,
+    must: f64,
+    stretch: f64,
+) {
+    report.goal(Goal {
+        measure,
+        measured: figure(measured),
+        unit,
+        must: Some(Bound::AtMost(must)),
+        stretch: Some(Bound::AtMost(stretch)),
+    });
+}
+
+/// Adds a number that must not be lower.
+pub(crate) fn at_least(
+    report: &mut Report,
+    measure: &'static str,
+    unit: &'static str,
+    measured: Option<f64>,
+    must: f64,
+    stretch: f64,
+) {
+    report.goal(Goal {
+        measure,
+        measured: figure(measured),
+        unit,
+        must: Some(Bound::AtLeast(must)),
+        stretch: Some(Bound::AtLeast(stretch)),
+    });
+}
+
+/// A figure, or that there is none.
+pub(crate) fn figure(figure: Option<f64>) -> Measured {
+    figure.map_or_else(
+        || Measured::Missing(NOT_MEASURED.to_owned()),
+        Measured::Figure,
+    )
 }
 
 impl Bound {

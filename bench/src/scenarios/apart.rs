@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::args::{Apart, Common, Publish};
+use crate::args::{Apart, Publish, TEXT_BYTES};
 use crate::harness::host::{self, Seats};
 use crate::harness::meter::{self, Window};
+use crate::harness::options::Common;
 use crate::harness::progress::Progress;
 use crate::harness::target::Target;
 use crate::report::{Report, median, rounded};
-use crate::scenarios::publish::{Generator, Round, TEXT_BYTES};
+use crate::scenarios::publish::{Generator, Round};
 
 /// The table of this scenario.
 pub(crate) const TITLE: &str = "apart: two data cores beside one, each on a CPU of its own";

@@ -8,11 +8,12 @@ use rollcall_core::protocol::bolt::{Frame, Kind};
 use rollcall_core::protocol::sofa::Boxes;
 use serde_json::json;
 
-use crate::args::{Burst, Common};
+use crate::args::Burst;
 use crate::harness::clients::{Clients, Hears};
 use crate::harness::crowd::is_taken;
 use crate::harness::host::Seats;
 use crate::harness::meter::{Meter, Window};
+use crate::harness::options::Common;
 use crate::harness::progress::Progress;
 use crate::harness::target::Target;
 use crate::harness::timeline::{nanos, times};

@@ -22,11 +22,12 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::args::{Cluster, Common};
+use crate::args::Cluster;
 use crate::harness::host::Seats;
 use crate::harness::interrupt;
+use crate::harness::options::Common;
+use crate::report::goal::{at_most, figure};
 use crate::report::{Bound, Goal, Report, median};
-use crate::scenarios::goals::{at_most, figure};
 use nodes::{ALL_ROLES, Nodes};
 
 /// How large everything is.

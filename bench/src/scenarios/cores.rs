@@ -8,9 +8,10 @@ use std::io;
 
 use serde_json::json;
 
-use crate::args::{Common, Cores, Publish};
+use crate::args::{Cores, Publish, TEXT_BYTES};
 use crate::harness::host::Seats;
 use crate::harness::meter::{self, Window};
+use crate::harness::options::Common;
 use crate::harness::target::Target;
 use crate::report::{Moments, Plot, Report, median, rounded};
 use crate::scenarios::fanout::{self, Length, Load, Stage as Fanout};
@@ -38,7 +39,7 @@ pub(crate) fn run(
         let publish = Publish {
             connections: options.connections,
             outstanding: vec![outstanding],
-            payload: publish::TEXT_BYTES,
+            payload: TEXT_BYTES,
             round_ms: options.round_ms,
             subscriber: false,
             spread: true,

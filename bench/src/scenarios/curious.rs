@@ -13,11 +13,12 @@ use rollcall_core::protocol::bolt::{Frame, Kind};
 use rollcall_core::protocol::sofa::{Boxes, ReceivedData};
 use serde_json::{Value as Json, json};
 
-use crate::args::{Common, Curious};
+use crate::args::Curious;
 use crate::harness::clients::{Clients, Hears};
 use crate::harness::crowd::{Crowd, is_taken};
 use crate::harness::host::{self, Seats};
 use crate::harness::meter::{Meter, Window};
+use crate::harness::options::Common;
 use crate::harness::progress::Progress;
 use crate::harness::target::Target;
 use crate::harness::timeline::{Timeline, nanos, times};

@@ -4,9 +4,10 @@ use std::io;
 
 use serde_json::json;
 
-use crate::args::{Common, Deaf};
+use crate::args::Deaf;
 use crate::harness::host::Seats;
 use crate::harness::meter;
+use crate::harness::options::Common;
 use crate::harness::target::Target;
 use crate::report::{Plot, Report, median, rounded, shown};
 use crate::scenarios::fanout::{self, Length, Load, Round, Stage};

@@ -10,11 +10,13 @@ use rollcall_io::executor::Ringer;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde_json::json;
 
-use crate::args::{Common, Dns};
+use crate::args::Dns;
 use crate::harness::host::Seats;
+use crate::harness::kind::Kind;
 use crate::harness::meter::{self, Meter, Window};
+use crate::harness::options::Common;
 use crate::harness::progress::Progress;
-use crate::harness::target::{Kind, Target};
+use crate::harness::target::Target;
 use crate::report::{Plot, Report, median, rounded};
 
 /// The table of this scenario.

@@ -14,11 +14,13 @@ use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 
-use crate::args::{Common, Fanout};
+use crate::args::Fanout;
 use crate::harness::clients::{Clients, Receives};
 use crate::harness::host::{self, Seats};
+use crate::harness::kind::Kind;
 use crate::harness::meter::{Meter, Window};
-use crate::harness::target::{Kind, Target};
+use crate::harness::options::Common;
+use crate::harness::target::Target;
 use crate::harness::timeline::{nanos, times};
 use crate::harness::wire;
 use crate::peers::{self, Dialect, Heard, PUBLISHER};

@@ -5,12 +5,14 @@ mod programs;
 
 use std::io;
 
-use crate::args::{Common, Fanout, Followers};
+use crate::args::{Fanout, Followers};
 use crate::harness::host::Seats;
-use crate::harness::target::{Kind, Target};
+use crate::harness::kind::Kind;
+use crate::harness::options::Common;
+use crate::harness::target::Target;
+use crate::report::goal::at_most;
 use crate::report::{Report, rounded};
 use crate::scenarios::fanout::{self, Length, Load};
-use crate::scenarios::goals::at_most;
 use crate::scenarios::idle;
 
 use programs::Programs;

@@ -12,13 +12,14 @@ use std::time::{Duration, Instant};
 use rollcall_core::stats::Stats;
 use serde_json::json;
 
-use crate::args::{Common, Full, Publish};
+use crate::args::{Full, Publish, TEXT_BYTES};
 use crate::harness::host::Seats;
+use crate::harness::options::Common;
 use crate::harness::process;
 use crate::harness::target::Target;
+use crate::report::goal::{at_least, at_most};
 use crate::report::{Moments, Plot, Report, median, ms, rounded};
 use crate::scenarios::fanout::{self, Length, Load};
-use crate::scenarios::goals::{at_least, at_most};
 use crate::scenarios::publish;
 use population::{CONNECTIONS, Population, Step};
 
@@ -276,7 +277,7 @@ fn serve(
     let options = Publish {
         connections: 64,
         outstanding: Vec::new(),
-        payload: publish::TEXT_BYTES,
+        payload: TEXT_BYTES,
         round_ms: 200,
         subscriber: false,
         spread: false,

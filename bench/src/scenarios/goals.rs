@@ -8,13 +8,16 @@ use std::io;
 use serde_json::{Value as Json, json};
 
 use crate::args::{
-    Apart, Common, Cores, Curious, Deaf, Fanout, Goals, Idle, Journal, Nacos, Neighbours, Publish,
-    Storm,
+    Apart, Cores, Curious, Deaf, Fanout, Goals, Idle, Journal, Nacos, Neighbours, Publish, Storm,
+    TEXT_BYTES,
 };
 use crate::harness::host::Seats;
 use crate::harness::interrupt;
+use crate::harness::kind::Kind;
+use crate::harness::options::Common;
+use crate::harness::options::of_peer;
 use crate::harness::steal::Steal;
-use crate::harness::target::Kind;
+use crate::report::goal::{at_least, at_most, figure, measurement};
 use crate::report::{Bound, Goal, Measured, Report, median, rounded};
 use crate::scenarios::{
     apart, cores, curious, deaf, fanout, idle, journal, nacos, neighbours, publish, storm,
@@ -27,7 +30,6 @@ const PAYLOAD: usize = 1 << 10;
 const OUTSTANDING: [usize; 2] = [1, 32];
 /// A storm starts a fresh server each time.
 const STORMS: usize = 3;
-const NOT_MEASURED: &str = "not measured: see the problems";
 
 /// How large everything is.
 #[derive(Debug)]
@@ -194,7 +196,7 @@ fn registrations(
     let options = Publish {
         connections: sizes.connections,
         outstanding: OUTSTANDING.to_vec(),
-        payload: publish::TEXT_BYTES,
+        payload: TEXT_BYTES,
         round_ms: sizes.round_ms,
         subscriber: false,
         spread: false,
@@ -550,75 +552,4 @@ fn judge_others(report: &mut Report) {
     let slower = slower.map(|(asked, quiet)| rounded(asked / quiet));
     let measure = "p99 of a push while 8 others list 300,000 publishers, against nobody";
     at_most(report, measure, "x", slower, 2.0, 1.5);
-}
-
-/// Adds a number that is reported without a pass mark.
-pub(crate) fn measurement(
-    report: &mut Report,
-    measure: &'static str,
-    unit: &'static str,
-    measured: Option<f64>,
-) {
-    report.goal(Goal {
-        measure,
-        measured: figure(measured),
-        unit,
-        must: None,
-        stretch: None,
-    });
-}
-
-/// Adds a number that must not be higher.
-pub(crate) fn at_most(
-    report: &mut Report,
-    measure: &'static str,
-    unit: &'static str,
-    measured: Option<f64>,
-    must: f64,
-    stretch: f64,
-) {
-    report.goal(Goal {
-        measure,
-        measured: figure(measured),
-        unit,
-        must: Some(Bound::AtMost(must)),
-        stretch: Some(Bound::AtMost(stretch)),
-    });
-}
-
-/// Adds a number that must not be lower.
-pub(crate) fn at_least(
-    report: &mut Report,
-    measure: &'static str,
-    unit: &'static str,
-    measured: Option<f64>,
-    must: f64,
-    stretch: f64,
-) {
-    report.goal(Goal {
-        measure,
-        measured: figure(measured),
-        unit,
-        must: Some(Bound::AtLeast(must)),
-        stretch: Some(Bound::AtLeast(stretch)),
-    });
-}
-
-/// A figure, or that there is none.
-pub(crate) fn figure(figure: Option<f64>) -> Measured {
-    figure.map_or_else(
-        || Measured::Missing(NOT_MEASURED.to_owned()),
-        Measured::Figure,
-    )
-}
-
-pub(crate) fn of_peer(common: &Common, peer: Kind, measured: Option<f64>) -> Measured {
-    if common.vs.contains(&peer) {
-        figure(measured)
-    } else {
-        Measured::Missing(format!(
-            "{} is not installed: bench/peers/setup",
-            peer.name()
-        ))
-    }
 }

@@ -8,10 +8,11 @@ use std::time::{Duration, Instant};
 use rollcall_core::protocol::sofa::Boxes;
 use serde_json::json;
 
-use crate::args::{Common, Idle};
+use crate::args::Idle;
 use crate::harness::clients::Clients;
 use crate::harness::crowd::Crowd;
 use crate::harness::host::Seats;
+use crate::harness::options::Common;
 use crate::harness::process;
 use crate::harness::progress::Progress;
 use crate::harness::target::Target;

@@ -12,14 +12,16 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::args::{Common, Journal, Publish};
+use crate::args::{Journal, Publish, TEXT_BYTES};
 use crate::harness::host::{self, Seats};
 use crate::harness::interrupt;
+use crate::harness::kind::Kind;
 use crate::harness::meter;
-use crate::harness::target::{Kind, Target};
+use crate::harness::options::Common;
+use crate::harness::target::Target;
+use crate::report::goal::{at_most, measurement};
 use crate::report::{Moments, Plot, Report, median, rounded};
 use crate::scenarios::fanout::{self, Length, Load, Round as Changes, Stage as Fanout};
-use crate::scenarios::goals::{at_most, measurement};
 use crate::scenarios::publish::{self, Round as Registrations, Stage as Registering};
 
 /// Registrations that each connection leaves unanswered.
@@ -131,7 +133,7 @@ fn registrations(
     let publish = Publish {
         connections: options.connections,
         outstanding: vec![outstanding],
-        payload: publish::TEXT_BYTES,
+        payload: TEXT_BYTES,
         round_ms: options.round_ms,
         subscriber: false,
         spread: false,

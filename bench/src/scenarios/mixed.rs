@@ -13,14 +13,16 @@ use rollcall_core::protocol::bolt::{Frame, Kind as FrameKind};
 use rollcall_core::protocol::sofa::{Boxes, ReceivedData, received_data};
 use serde_json::json;
 
-use crate::args::{Common, Mixed};
+use crate::args::Mixed;
 use crate::harness::clients::{Clients, Hears};
 use crate::harness::crowd::{Crowd, is_taken};
 use crate::harness::host::Seats;
+use crate::harness::kind::Kind;
 use crate::harness::meter::{self, Meter, Window};
+use crate::harness::options::Common;
 use crate::harness::progress::Progress;
 use crate::harness::resends::Resends;
-use crate::harness::target::{Kind, Target};
+use crate::harness::target::Target;
 use crate::harness::timeline::{Timeline, nanos, times};
 use crate::harness::wire::{self, Registration};
 use crate::report::{Plot, Report, quantile_ms, rounded};

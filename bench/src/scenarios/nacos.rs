@@ -1,24 +1,23 @@
 //! Nacos clients of the product: beside its own clients, and beside r-nacos, which speaks to the same ones.
 
-mod load;
-
 use std::io;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::args::{Common, Fanout, Nacos};
+use crate::args::{Fanout, Nacos};
 use crate::harness::host::Seats;
+use crate::harness::kind::Kind;
+use crate::harness::options::Common;
+use crate::harness::options::of_peer;
 use crate::harness::progress::Progress;
-use crate::harness::target::{Kind, Target};
+use crate::harness::request_load::{self, Round, Speaks};
+use crate::harness::target::Target;
 use crate::peers::nacos::{Beats, Registrations};
+use crate::report::goal::at_most;
 use crate::report::{Bound, Goal, Report, median, rounded};
 use crate::scenarios::fanout::{self, Stage};
-use crate::scenarios::goals::{at_most, of_peer};
 use crate::scenarios::idle;
-
-use load::Round;
-pub(crate) use load::Speaks;
 
 /// The tables.
 const RATES: &str = "nacos: answers per second";
@@ -101,7 +100,7 @@ fn rates<S: Speaks>(
     let mut stages = Vec::new();
     for &kind in kinds {
         let target = Target::start(kind, seats, common.cores)?;
-        stages.push(load::Stage::set_up(
+        stages.push(request_load::Stage::set_up(
             speaks(&target),
             target,
             options.connections,

@@ -12,11 +12,12 @@ use rollcall_core::protocol::bolt::{Frame, Kind};
 use rollcall_core::protocol::sofa::Boxes;
 use serde_json::json;
 
-use crate::args::{Common, Neighbours};
+use crate::args::Neighbours;
 use crate::harness::clients::{Address, Clients, Hears};
 use crate::harness::crowd::{Crowd, is_taken};
 use crate::harness::host::{self, Seats};
 use crate::harness::meter::{Meter, Window};
+use crate::harness::options::Common;
 use crate::harness::progress::Progress;
 use crate::harness::target::Target;
 use crate::harness::timeline::{Timeline, nanos, times};

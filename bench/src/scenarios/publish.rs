@@ -10,11 +10,12 @@ use rollcall_core::protocol::bolt::{Frame, Kind as FrameKind};
 use rollcall_core::protocol::sofa::Boxes;
 use serde_json::json;
 
-use crate::args::{Common, Publish};
+use crate::args::Publish;
 use crate::harness::clients::{Clients, Hears};
 use crate::harness::crowd::is_taken;
 use crate::harness::host::Seats;
 use crate::harness::meter::{self, Meter, Window};
+use crate::harness::options::Common;
 use crate::harness::progress::Progress;
 use crate::harness::target::Target;
 use crate::harness::timeline::{Timeline, nanos, times};
@@ -25,8 +26,6 @@ use crate::report::{Plot, Report, median, rounded};
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Publishers of a connection, which it renews in turn.
 const PUBLISHERS: usize = 64;
-/// Published bytes where nobody asks for another number.
-pub(crate) const TEXT_BYTES: usize = 64;
 
 /// The table of this scenario.
 pub(crate) const TITLE: &str = "publish: registrations per second";

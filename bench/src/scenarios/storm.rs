@@ -13,14 +13,16 @@ use rollcall_core::protocol::bolt::{Frame, Kind as FrameKind};
 use rollcall_core::protocol::sofa::{Boxes, received_data};
 use serde_json::json;
 
-use crate::args::{Common, Storm};
+use crate::args::Storm;
 use crate::harness::clients::{Clients, Hears};
 use crate::harness::crowd::is_taken;
 use crate::harness::host::Seats;
+use crate::harness::kind::Kind;
 use crate::harness::meter::{self, Meter, Window};
+use crate::harness::options::Common;
 use crate::harness::progress::Progress;
 use crate::harness::resends::Resends;
-use crate::harness::target::{Kind, Target};
+use crate::harness::target::Target;
 use crate::harness::timeline::{nanos, times};
 use crate::harness::wire::{self, Registration};
 use crate::report::{Moments, Plot, Report, median, ms, rounded, shown};

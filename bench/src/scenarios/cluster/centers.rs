@@ -12,7 +12,8 @@ use super::paths::data_ids;
 use super::scene::Scene;
 use crate::harness::clients::loopback;
 use crate::harness::host::Seats;
-use crate::harness::target::{self, Kind, Target};
+use crate::harness::kind::Kind;
+use crate::harness::target::{self, Target};
 use crate::harness::timeline::{nanos, times};
 use crate::report::{Report, quantile_ms, rounded};
 

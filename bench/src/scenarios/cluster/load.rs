@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::nodes::Nodes;
-use crate::args::{Common, Publish};
+use crate::args::Publish;
 use crate::harness::host::Seats;
 use crate::harness::meter::{self, Window};
+use crate::harness::options::Common;
 use crate::harness::target::Target;
 use crate::report::{Report, median, rounded};
 use crate::scenarios::publish::{Generator, Round};

@@ -13,7 +13,8 @@ use tempfile::TempDir;
 use crate::harness::clients::{Address, loopback};
 use crate::harness::host::Seats;
 use crate::harness::interrupt;
-use crate::harness::target::{self, Kind, Starting, Target};
+use crate::harness::kind::Kind;
+use crate::harness::target::{self, Starting, Target};
 use crate::harness::wire::GROUP;
 
 /// What a node does that does everything.

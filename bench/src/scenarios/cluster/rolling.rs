@@ -10,7 +10,8 @@ use super::fleet::{Fleet, Servers};
 use super::nodes::{ALL_ROLES, Nodes};
 use crate::harness::clients::Address;
 use crate::harness::host::Seats;
-use crate::harness::target::{self, Kind};
+use crate::harness::kind::Kind;
+use crate::harness::target::{self};
 use crate::report::{Report, ms, rounded};
 
 /// The table of it.

@@ -4,9 +4,9 @@ use serde_json::json;
 
 use super::Load;
 use super::turns::OnFailure;
-use crate::args::Common;
 use crate::harness::interrupt;
-use crate::harness::target::Kind;
+use crate::harness::kind::Kind;
+use crate::harness::options::Common;
 use crate::report::Report;
 
 /// All of a run.

@@ -4,10 +4,11 @@ use std::io;
 use std::time::Instant;
 
 use super::{Load, Stage, TURNS_MAX};
-use crate::args::Common;
 use crate::harness::host::Seats;
+use crate::harness::kind::Kind;
+use crate::harness::options::Common;
 use crate::harness::progress::Progress;
-use crate::harness::target::{Kind, Target};
+use crate::harness::target::Target;
 
 /// Lets servers take turns.
 pub(crate) fn turns(targets: Vec<Target>, load: Load, rounds: usize) -> io::Result<Vec<Stage>> {

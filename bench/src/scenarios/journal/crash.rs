@@ -8,15 +8,16 @@ use std::time::Duration;
 use rollcall_core::protocol::sofa::Boxes;
 use serde_json::json;
 
-use crate::args::{Common, Journal};
+use crate::args::Journal;
 use crate::harness::clients::Clients;
 use crate::harness::crowd::Crowd;
 use crate::harness::host::Seats;
+use crate::harness::options::Common;
 use crate::harness::progress::Progress;
 use crate::harness::target::{Start, Target};
 use crate::harness::wire::{self, Registration};
+use crate::report::goal::{at_least, at_most};
 use crate::report::{Report, median, ms, rounded, shown};
-use crate::scenarios::goals::{at_least, at_most};
 
 /// Publishers of a connection.
 const PUBLISHERS_PER_CONNECTION: usize = 1_000;

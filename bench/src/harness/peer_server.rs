@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use crate::harness::clients::Address;
 use crate::harness::interrupt;
+use crate::harness::kind::Kind;
 use crate::harness::network::{self, Visit};
-use crate::harness::target::Kind;
 
 /// How long a server may take until it serves: a Java virtual machine on a busy CPU takes most of it.
 const START_MAX: Duration = Duration::from_secs(120);

@@ -32,30 +32,30 @@ pub(crate) trait Speaks {
 }
 
 /// One server with its clients.
-pub(super) struct Stage<S> {
-    pub(super) target: Target,
+pub(crate) struct Stage<S> {
+    pub(crate) target: Target,
     clients: Clients,
     load: Load<S>,
-    pub(super) rounds: Vec<Round>,
+    pub(crate) rounds: Vec<Round>,
 }
 
 /// One turn of a server.
-pub(super) struct Round {
+pub(crate) struct Round {
     answered: usize,
     window: Window,
 }
 
 impl Round {
-    pub(super) fn per_second(&self) -> f64 {
+    pub(crate) fn per_second(&self) -> f64 {
         self.answered as f64 / self.window.wall.as_secs_f64()
     }
 
     /// CPU time of the server per answer.
-    pub(super) fn server_us(&self) -> Option<f64> {
+    pub(crate) fn server_us(&self) -> Option<f64> {
         self.window.server_us_each(self.answered)
     }
 
-    pub(super) fn client_busy(&self) -> f64 {
+    pub(crate) fn client_busy(&self) -> f64 {
         self.window.client_busy()
     }
 }
@@ -70,7 +70,7 @@ struct Load<S> {
 
 impl<S: Speaks> Stage<S> {
     /// Lets the clients come, and each be answered once.
-    pub(super) fn set_up(speaks: S, target: Target, connections: usize) -> io::Result<Self> {
+    pub(crate) fn set_up(speaks: S, target: Target, connections: usize) -> io::Result<Self> {
         let mut clients = Clients::new()?;
         let mut load = Load {
             speaks,
@@ -96,7 +96,7 @@ impl<S: Speaks> Stage<S> {
     }
 
     /// Has all of them ask for so long.
-    pub(super) fn round(&mut self, length: Duration) -> io::Result<()> {
+    pub(crate) fn round(&mut self, length: Duration) -> io::Result<()> {
         let (before, meter, start) = (
             self.load.answered,
             Meter::start(&self.target),
@@ -139,7 +139,7 @@ impl<S: Speaks> Stage<S> {
     }
 
     /// Says whether it was the load generator that set the pace.
-    pub(super) fn judge(&self, what: &str, report: &mut Report) {
+    pub(crate) fn judge(&self, what: &str, report: &mut Report) {
         let windows: Vec<_> = self.rounds.iter().map(|round| round.window).collect();
         meter::judge(what, &self.target.name, &windows, report);
     }

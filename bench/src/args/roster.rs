@@ -5,9 +5,10 @@ use std::io;
 use clap::ValueEnum;
 use serde_json::json;
 
-use super::server::installed;
-use crate::args::{Args, Common, Scenario};
-use crate::harness::target::Kind;
+use crate::args::{Args, Scenario};
+use crate::harness::kind::Kind;
+use crate::harness::options::Common;
+use crate::harness::peer_server::installed;
 use crate::report::Report;
 
 /// The servers of a run.
