@@ -1,6 +1,8 @@
 //! A node: all its ports are bound, then its cores start, then it answers; a signal ends it in order.
 
+mod admin_settings;
 pub(crate) mod control;
+mod core_client;
 mod cores;
 pub(crate) mod membership;
 pub(crate) mod ports;
@@ -34,26 +36,29 @@ use rollcall_io::tls::{LinkTls, PortTls, Trust};
 
 use crate::admin::console;
 use crate::admin::{self, Access, Admin, Role};
-use crate::cli::error::Exit;
 use crate::config::{Config, Cores, Journal};
 use crate::data::clock;
 use crate::data::recovery::{Journals, RecoveryError};
 use crate::meta::store::Operators;
+use crate::node::admin_settings::AdminSettings;
 use crate::node::control::Control;
-use crate::node::membership::Cluster;
+use crate::node::core_client::CoreClient;
+use crate::node::membership::{Cluster, ClusterEndpoints};
 use crate::node::ports::Ports;
 use crate::node::worker::setup::Setup;
+use crate::runtime::exit::Exit;
 use crate::runtime::host;
 use crate::runtime::keys;
 use crate::runtime::memory_shares::Shares;
 use crate::runtime::messages::Message;
 use crate::runtime::systemd;
 use crate::runtime::tls::Tls;
+use crate::session::apis::ApiOptions;
 use crate::session::bolt::Roles;
 use crate::session::bolt::cancel::MayCancel;
 use crate::session::connections::ConnectionLog;
 use crate::session::dns;
-use crate::session::nacos;
+use crate::session::http::is_plain;
 use cores::{Gates, start_cores};
 
 /// How long open HTTP requests may take once the node has ended.
@@ -63,11 +68,13 @@ const HTTP_PATIENCE: Duration = Duration::from_millis(500);
 const OUTLIVED: &str = "the cluster was recovered without this meta node (`rollcall meta recover`); restart it with an empty data directory to rejoin";
 
 /// Why a node did not start, or did not end in order.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The host does not let it run; says what is wrong and what to do.
+    #[error("{0}")]
     Unavailable(String),
     /// A fault of the program.
+    #[error("{0}")]
     Internal(String),
 }
 
@@ -84,16 +91,6 @@ impl StartError {
         Self::Unavailable(reason.to_string())
     }
 }
-
-impl fmt::Display for StartError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unavailable(reason) | Self::Internal(reason) => f.write_str(reason),
-        }
-    }
-}
-
-impl std::error::Error for StartError {}
 
 /// Runs a node until it is told to stop.
 pub fn run(config: Config) -> Result<(), StartError> {
@@ -124,9 +121,16 @@ pub fn run(config: Config) -> Result<(), StartError> {
         root: keys::root(&config.cluster, directory.path()).map_err(StartError::unavailable)?,
     };
     let mut plan = CorePlan::new(&config, runtime.host.transport, &ports, former);
-    let door = ports.links.map(|door| (door, ports.bolt[0]));
-    let join = |door| cluster(&config, directory.path(), &mut plan, door);
-    let mut cluster = door.map(join).transpose()?;
+    let join = |listeners| {
+        cluster(
+            &config,
+            directory.path(),
+            &mut plan,
+            listeners,
+            ports.bolt[0],
+        )
+    };
+    let mut cluster = ports.links.map(join).transpose()?;
     let raft = cluster.as_mut().map(Cluster::start_raft);
     let raft = raft.transpose().map_err(StartError::Unavailable)?.flatten();
     let started = start_cores(&plan, seats, ports.clients, meshes, &mut signals)?;
@@ -140,7 +144,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
     cores.extend(raft);
     let served = Served {
         gates,
-        facts: control::facts(&config, plan.cores, ports.bolt[0], plan.local),
+        facts: control::initial_facts(&config, plan.cores, ports.bolt[0], plan.local),
         config,
         bolt: ports.bolt,
         others: ports.others,
@@ -178,11 +182,16 @@ fn cluster(
     config: &Config,
     data: &Path,
     plan: &mut CorePlan,
-    door: (Vec<TcpListener>, SocketAddr),
+    listeners: Vec<TcpListener>,
+    bolt: SocketAddr,
 ) -> Result<Cluster, StartError> {
-    let life = (plan.incarnation, plan.cores);
     let tls = plan.links_tls.take();
-    let cluster = Cluster::new(config, data, life, (door, tls));
+    let endpoints = ClusterEndpoints {
+        listeners,
+        tls,
+        bolt,
+    };
+    let cluster = Cluster::new(config, data, plan.incarnation, plan.cores, endpoints);
     let cluster = cluster.map_err(StartError::unavailable)?;
     plan.node = cluster.local().identity().node;
     plan.local = Some(Arc::clone(cluster.local()));
@@ -266,7 +275,7 @@ struct CorePlan {
     transport: TransportKind,
     settings: Settings,
     admission: Arc<Admission>,
-    nacos: nacos::Rules,
+    nacos: ApiOptions,
     dns: dns::Rules,
     nacos_tls: Option<PortTls>,
     links_tls: Option<LinkTls>,
@@ -309,7 +318,7 @@ impl CorePlan {
             nacos_tls: ports.tls.nacos_grpc(),
             links_tls: ports.tls.links(),
             trust: config.tls.trust(),
-            nacos: nacos::Rules {
+            nacos: ApiOptions {
                 zone: Name::from(config.node.zone.as_str()),
                 worlds,
                 traced: config.nacos.traced.0.clone().into(),
@@ -401,19 +410,16 @@ async fn serve(served: Served, mut bell: Bell) -> Result<Vec<RunningCore>, Start
     let was_alone = operators.cluster().is_none();
     let tls = Rc::new(tls);
     rt::spawn(Rc::clone(&tls).watch());
-    let rest = (operators, set, tls);
-    let control = Control::new(mesh, facts, config.session.drain, rest);
-    let member = cluster.map(|cluster| cluster.start(&control, was_alone));
+    let cores = Rc::new(CoreClient::new(mesh, facts.cores));
+    let settings = AdminSettings::new(Rc::clone(&cores), operators, set);
+    let control = Control::new(cores, settings, facts, config.session.drain, tls);
+    let member = cluster.map(|cluster| cluster.start(control.local_node(), was_alone));
     let member = member.transpose().map_err(StartError::unavailable)?;
     if let Some(member) = &member {
-        control.be(Rc::clone(member));
+        control.set_member(Rc::clone(member));
     }
     // Operators are answered before clients can be.
-    let access = Access {
-        root,
-        ..Access::of(&config)
-    };
-    let servers = serve_http((access, &config), &control, (http, to_clients))?;
+    let servers = serve_http(&config, root, &control, http, to_clients)?;
     let can_serve = match &member {
         Some(member) => member.in_step(&mut signals).await,
         None => true,
@@ -434,25 +440,31 @@ async fn serve(served: Served, mut bell: Bell) -> Result<Vec<RunningCore>, Start
         return Ok(Vec::new());
     };
     let cores = member.stop();
-    match member.is_outlived() {
-        true => Err(StartError::Unavailable(OUTLIVED.to_owned())),
-        false => Ok(cores),
+    if member.is_outlived() {
+        return Err(StartError::Unavailable(OUTLIVED.to_owned()));
     }
+    Ok(cores)
 }
 
 fn serve_http(
-    (access, config): (Access, &Config),
+    config: &Config,
+    root: Option<Secret>,
     control: &Rc<Control>,
-    (http, mut to_clients): (Vec<(Role, Vec<HttpListener>)>, Option<Passage>),
+    http: Vec<(Role, Vec<HttpListener>)>,
+    mut to_clients: Option<Passage>,
 ) -> Result<Vec<HttpServer>, StartError> {
     let node: Rc<dyn crate::admin::Node> = Rc::clone(control) as _;
+    let access = Access {
+        root,
+        ..Access::of(config)
+    };
     let admin = Admin::new(node, access);
     rt::spawn(admin.remember());
     let mut servers = Vec::with_capacity(http.len());
     for (role, listeners) in http {
         let to_clients = to_clients.take_if(|_| role == Role::Session);
         let server = admin
-            .serve(role, listeners, to_clients)
+            .serve(role, listeners, to_clients, is_plain)
             .map_err(StartError::unavailable)?;
         for address in server.addresses() {
             tracing::info!(target: "rollcall::node", role = role.as_str(), protocol = "http", %address, "listening");

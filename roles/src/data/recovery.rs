@@ -8,7 +8,6 @@ mod shard;
 #[cfg(test)]
 mod tests;
 
-use std::fmt;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -64,14 +63,23 @@ pub(crate) struct Journals {
 }
 
 /// Why what is on the disk cannot be taken over.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum RecoveryError {
+    #[error("{0}")]
     Disk(DiskError),
+    #[error("{0}: {1}")]
     Manifest(PathBuf, ManifestError),
+    #[error("{0}: {1}")]
     Segment(PathBuf, HeaderError),
     /// Reading a directory or a small file.
+    #[error("{0}: {1}")]
     Unreadable(PathBuf, io::Error),
     /// What this file said is not known, and without it older or shorter lists might be shown.
+    #[error(
+        "{file}: {why}; restore the file from a copy that is as recent as the rest of the journal, or move {journal} away to start without a \
+         journal (subscribers then see only publishers that have reconnected); `rollcall journal {}` shows what is readable",
+        .journal.parent().unwrap_or(.journal).display()
+    )]
     Lost {
         file: PathBuf,
         why: String,
@@ -241,12 +249,13 @@ impl Journals {
         for era in eras(&self.root)? {
             if era != self.era {
                 let path = self.root.join(era.to_string());
-                let removed = match self.is_damaged.load(Relaxed) {
-                    true => set_aside(&path).map(|kept| {
+                let removed = if self.is_damaged.load(Relaxed) {
+                    set_aside(&path).map(|kept| {
                         let (era, kept) = (path.display(), kept.display());
                         tracing::warn!(target: "rollcall::recovery", %era, %kept, "moved a damaged journal generation aside");
-                    }),
-                    false => fs::remove_dir_all(&path),
+                    })
+                } else {
+                    fs::remove_dir_all(&path)
                 };
                 removed.map_err(|error| RecoveryError::Unreadable(path, error))?;
             }
@@ -289,9 +298,12 @@ impl Journals {
                 ends.extend(end);
             }
         }
-        let written_in = |end: &End| match end.is_sealed {
-            true => None,
-            false => Some(end.boot_id.unwrap_or_default()),
+        let written_in = |end: &End| {
+            if end.is_sealed {
+                None
+            } else {
+                Some(end.boot_id.unwrap_or_default())
+            }
         };
         // Of several shards that of another start of the machine counts.
         let boots = ends.iter().filter_map(written_in);
@@ -424,27 +436,3 @@ impl RecoveryError {
         }
     }
 }
-
-impl fmt::Display for RecoveryError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Disk(error) => error.fmt(f),
-            Self::Manifest(path, error) => write!(f, "{}: {error}", path.display()),
-            Self::Segment(path, error) => write!(f, "{}: {error}", path.display()),
-            Self::Unreadable(path, error) => write!(f, "{}: {error}", path.display()),
-            Self::Lost { file, why, journal } => {
-                let data = journal.parent().unwrap_or(journal);
-                write!(
-                    f,
-                    "{}: {why}; restore the file from a copy that is as recent as the rest of the journal, or move {} away to start without a \
-                     journal (subscribers then see only publishers that have reconnected); `rollcall journal {}` shows what is readable",
-                    file.display(),
-                    journal.display(),
-                    data.display()
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for RecoveryError {}

@@ -50,11 +50,13 @@ pub(crate) struct Opened {
 }
 
 /// Why it cannot be read.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum OpenError {
     /// The file system says no.
+    #[error("{0}: {1}; make sure that this user can read and write the file")]
     File(PathBuf, redb::Error),
     /// What is there was not written by us, or not to its end, or has changed since.
+    #[error("{path}: damaged: {what}; {remedy}")]
     Damaged {
         /// Where.
         path: PathBuf,
@@ -64,6 +66,9 @@ pub(crate) enum OpenError {
         remedy: &'static str,
     },
     /// Another version of this program wrote it.
+    #[error(
+        "{path}: file format {found} is not supported (this version uses format {known}); start the version that wrote it"
+    )]
     Format {
         /// Where.
         path: PathBuf,
@@ -72,28 +77,6 @@ pub(crate) enum OpenError {
         /// What this version writes.
         known: u32,
     },
-}
-
-impl fmt::Display for OpenError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::File(path, error) => {
-                write!(
-                    f,
-                    "{}: {error}; make sure that this user can read and write the file",
-                    path.display()
-                )
-            }
-            Self::Damaged { path, what, remedy } => {
-                write!(f, "{}: damaged: {what}; {remedy}", path.display())
-            }
-            Self::Format { path, found, known } => write!(
-                f,
-                "{}: file format {found} is not supported (this version uses format {known}); start the version that wrote it",
-                path.display()
-            ),
-        }
-    }
 }
 
 impl Kind {

@@ -3,7 +3,6 @@
 //! A log of commands behind the state before them, in one file. When the log has outgrown the state, the state after it takes the place of
 //! both.
 
-use std::fmt;
 use std::path::{Path, PathBuf};
 
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
@@ -53,14 +52,9 @@ pub(crate) struct Operators {
 }
 
 /// A command that is not on disk. The registry goes on with what was set before.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub(crate) struct NotStored(String);
-
-impl fmt::Display for NotStored {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
 
 impl Operators {
     /// Opens the file in this directory, which is made if it is not there, and says what it holds.
@@ -85,10 +79,12 @@ impl Operators {
             cluster: None,
         };
         let state = operators.load(&database, format)?;
-        operators.database = match format == KIND.format {
-            true => Some(database),
-            // A start needs no room: if there is none, the next command has to find it, and is told so.
-            false => operators.write_state(database, &state).ok(),
+        operators.database = if format == KIND.format {
+            Some(database)
+        } else {
+            // Startup needs no free space: if the upgrade fails, the next command retries it and
+            // reports the error.
+            operators.write_state(database, &state).ok()
         };
         Ok((operators, state))
     }

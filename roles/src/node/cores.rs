@@ -15,12 +15,12 @@ use rollcall_io::signal;
 
 use super::{CorePlan, StartError};
 use crate::node::ports::ForClients;
-use crate::node::worker::{Driver, Links};
+use crate::node::worker::{CoreTransport, Driver, Frontends, Links};
 use crate::runtime::messages::Message;
 use crate::runtime::systemd;
+use crate::session::apis::ClientApis;
 use crate::session::dns::Dns;
 use crate::session::federation::Centers;
-use crate::session::nacos::Nacos;
 use crate::session::permissions::Rights;
 
 /// How often a start looks for signals while its cores read their journals.
@@ -132,7 +132,7 @@ async fn run_core(
     // Sending fails only if another core has failed and the start is over.
     match open_core(plan, &seat, listeners, mesh, &mut bell).await {
         Ok(driver) => {
-            let _ = ready.send(Ok(driver.remembers()));
+            let _ = ready.send(Ok(driver.is_fully_recovered()));
             // This blocks the executor, so no listener serves before the node is ready.
             if go.recv().is_ok() {
                 driver.run(bell).await;
@@ -150,21 +150,28 @@ async fn open_core(
     mesh: Mesh<Message>,
     bell: &mut Bell,
 ) -> Result<Driver, StartError> {
-    let nacos = Nacos::new(
+    let apis = ClientApis::new(
         seat.core,
         seat.ringer.clone(),
-        (plan.seed, plan.nacos.clone()),
+        plan.seed,
+        plan.nacos.clone(),
         Arc::clone(&plan.admission),
     );
-    let driver = prepare_core(&plan, seat, (listeners.bolt, &nacos), mesh, bell).await?;
+    let driver = prepare_core(&plan, seat, listeners.bolt, &apis, mesh, bell).await?;
     let settings = Settings {
         tls: plan.nacos_tls,
         ..plan.settings
     };
-    let served = nacos.serve(listeners.nacos, (plan.transport, settings));
+    let served = apis.serve(listeners.nacos, plan.transport, settings);
     served.map_err(|error| listener_failed("gRPC and HTTP", seat, &error))?;
-    let dns = Dns::start(&nacos, listeners.dns, (plan.seed, plan.dns), &seat.ringer);
-    Ok(driver.with(dns.map_err(|error| listener_failed("DNS", seat, &error))?))
+    let dns = Dns::start(
+        &apis.gateway,
+        listeners.dns,
+        plan.seed,
+        plan.dns,
+        &seat.ringer,
+    );
+    Ok(driver.with_dns(dns.map_err(|error| listener_failed("DNS", seat, &error))?))
 }
 
 fn listener_failed(protocol: &str, seat: &Seat, error: &std::io::Error) -> StartError {
@@ -177,13 +184,14 @@ fn listener_failed(protocol: &str, seat: &Seat, error: &std::io::Error) -> Start
 async fn prepare_core(
     plan: &CorePlan,
     seat: &Seat,
-    (listeners, nacos): (Vec<TcpListener>, &Rc<Nacos>),
+    listeners: Vec<TcpListener>,
+    apis: &Rc<ClientApis>,
     mesh: Mesh<Message>,
     bell: &mut Bell,
 ) -> Result<Driver, StartError> {
     let journals = &plan.setup.journals;
     let mut roles = plan.roles(seat).map_err(StartError::unavailable)?;
-    roles.rights = Rights::by(Rc::clone(nacos.keys()));
+    roles.rights = Rights::by(Rc::clone(apis.gateway.keys()));
     let path = journals.path_of(seat.core);
     let files = match journals.durability() {
         Durability::Off => None,
@@ -207,14 +215,15 @@ async fn prepare_core(
     let links = links.map(|local| Links::new(Arc::clone(local), seat.ringer.clone()));
     let data_center = &plan.setup.rules.data_center;
     let centers = Centers::new(seat.ringer.clone(), data_center, plan.trust.clone());
-    let mut driver = Driver::new(
-        seat.core,
-        (net, Rc::clone(nacos), centers),
-        (mesh, links),
-        files,
-        roles,
-    );
-    match driver.prepare(bell).await {
+    let frontends = Frontends {
+        bolt: net,
+        apis: Rc::clone(apis),
+        dns: None,
+        centers,
+    };
+    let transport = CoreTransport::new(mesh, links);
+    let mut driver = Driver::new(seat.core, roles, frontends, transport, files);
+    match driver.prepare_journal(bell).await {
         Some(failure) if journals.must_move() => Err(StartError::Unavailable(format!(
             "cannot rewrite the journal for a different number of cores: {failure}; free disk space, or start with the previous number of cores"
         ))),

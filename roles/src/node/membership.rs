@@ -4,6 +4,7 @@ mod clients;
 mod facts;
 mod following;
 mod inquiries;
+mod local_node;
 mod member;
 mod membership;
 mod messages;
@@ -30,16 +31,14 @@ use rollcall_io::tls::LinkTls;
 
 use crate::config::Config;
 use crate::meta::raft::{RaftFile, RaftPlan, RaftPort};
-use crate::node::control::Control;
 
+pub(crate) use local_node::LocalNode;
 pub(crate) use member::Member;
 pub(crate) use node_id::NodeIdError;
 
-use clients::Clients;
 use following::Follower;
-use member::Source;
+use member::{MemberOptions, Source};
 use service::Desk;
-use slots::Slots;
 
 /// What a node needs to be one of several, before it speaks to anybody.
 pub(crate) struct Cluster {
@@ -58,14 +57,30 @@ pub(crate) struct Cluster {
     pub(crate) remembers: bool,
 }
 
+/// Where peers and clients reach this node.
+pub(crate) struct ClusterEndpoints {
+    /// The listeners for peer links.
+    pub(crate) listeners: Vec<TcpListener>,
+    /// TLS for peer links, if it is configured.
+    pub(crate) tls: Option<LinkTls>,
+    /// The address of the first Bolt listener.
+    pub(crate) bolt: SocketAddr,
+}
+
 impl Cluster {
     /// The node that the configuration and its data directory make, in this life of it.
     pub(crate) fn new(
         config: &Config,
         directory: &Path,
-        (incarnation, cores): (u64, u16),
-        ((door, bolt), tls): ((Vec<TcpListener>, SocketAddr), Option<LinkTls>),
+        incarnation: u64,
+        cores: u16,
+        endpoints: ClusterEndpoints,
     ) -> Result<Self, NodeIdError> {
+        let ClusterEndpoints {
+            listeners,
+            tls,
+            bolt,
+        } = endpoints;
         let cluster = &config.cluster;
         let told_to_clients = config
             .serves_clients()
@@ -111,7 +126,7 @@ impl Cluster {
             },
             local,
             runs_meta,
-            door,
+            door: listeners,
             zone: config.node.zone.clone(),
             weight: cores,
             copies: usize::from(cluster.copies),
@@ -142,7 +157,7 @@ impl Cluster {
 
     /// Opens the door, dials the others and becomes a member, on the control executor. `was_alone` says whether what operators set here is of
     /// a node alone.
-    pub(crate) fn start(self, control: &Rc<Control>, was_alone: bool) -> io::Result<Rc<Member>> {
+    pub(crate) fn start(self, node: LocalNode, was_alone: bool) -> io::Result<Rc<Member>> {
         let identity = self.local.identity();
         for address in self.door.iter().filter_map(|door| door.local_addr().ok()) {
             tracing::info!(target: "rollcall::cluster", protocol = "links", %address, "listening");
@@ -182,16 +197,14 @@ impl Cluster {
         Door::open(&self.local, self.door)?;
         let others = &self.raft_plan.others;
         others.iter().for_each(|other| links.keep(other));
-        let clients = Clients::new(me.id, self.balance_after);
-        let member = Member::new(
-            self.local,
-            links,
-            (source, self.raft_plan),
-            control,
-            (me, was_alone),
-            (Slots::new(self.copies), clients),
-        );
-        let member = Rc::new(member);
+        let options = MemberOptions {
+            me,
+            raft_plan: self.raft_plan,
+            replicas: self.copies,
+            balance_after: self.balance_after,
+            was_standalone: was_alone,
+        };
+        let member = Rc::new(Member::new(options, links, source, node));
         // Nobody has asked yet.
         let _ = desk.member.set(Rc::clone(&member));
         member.run();

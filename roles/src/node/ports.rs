@@ -1,6 +1,5 @@
 //! Everything that a node listens on, bound before anything starts.
 
-use std::fmt;
 use std::io::{self, ErrorKind};
 use std::net::{Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 
@@ -11,7 +10,7 @@ use rollcall_io::listener::{self, ListenError, Listening};
 use crate::admin::Role;
 use crate::config::{Config, Listen, ListenOrOff};
 use crate::runtime::tls::Tls;
-use crate::session::nacos;
+use crate::session::apis::ApiListeners;
 
 /// How often another port is tried where the system chose one that is taken at the second address.
 const CHOICES: usize = 16;
@@ -38,19 +37,14 @@ pub(crate) struct Ports {
 #[derive(Debug, Default)]
 pub(crate) struct ForClients {
     pub(crate) bolt: Vec<TcpListener>,
-    pub(crate) nacos: nacos::Listeners,
+    pub(crate) nacos: ApiListeners,
     pub(crate) dns: Sockets,
 }
 
 /// A port that cannot be listened on, and what to do.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub(crate) struct NotBound(String);
-
-impl fmt::Display for NotBound {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
 
 impl Ports {
     /// Takes all ports, or none.
@@ -103,7 +97,7 @@ impl Ports {
                     // All to the first core.
                     let http = std::mem::take(&mut of_nacos);
                     let from_operators = from_operators.take();
-                    let nacos = nacos::Listeners {
+                    let nacos = ApiListeners {
                         grpc,
                         http,
                         from_operators,

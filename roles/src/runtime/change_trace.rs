@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use rollcall_core::cluster::exchange::{ToData, ToSession};
 use rollcall_core::cluster::peer_message::{Content, Parcel};
-use rollcall_core::data;
+use rollcall_core::data::{self, Data};
+use rollcall_core::engine::Observer;
 use rollcall_core::limits;
 use rollcall_core::machine::Now;
 use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, NodeId, RegisterId};
@@ -53,6 +54,31 @@ struct Step<'a> {
     node: Option<NodeId>,
 }
 
+impl Observer for Trail {
+    #[inline]
+    fn on_session_event(&mut self, now: Now, session: &mut Session, event: &session::Event) {
+        if Self::is_on() {
+            self.session_hears(now, session, event);
+        }
+    }
+
+    #[inline]
+    fn on_data_event(&mut self, now: Now, _: &Data, event: &mut data::Event) -> bool {
+        if Self::is_on() {
+            self.data_hears(now, event);
+        }
+        true
+    }
+
+    #[inline]
+    fn on_data_effect(&mut self, now: Now, effect: &mut data::Effect) -> bool {
+        if Self::is_on() {
+            self.data_says(now, effect);
+        }
+        true
+    }
+}
+
 impl Trail {
     pub(crate) fn new(core: CoreId) -> Self {
         let lines = Seldom::new(limits::TRAIL_LINES_MAX, Duration::from_secs(1));
@@ -64,13 +90,13 @@ impl Trail {
     }
 
     /// Whether any service is followed: asked before all else, as nearly always none is.
-    pub(crate) fn is_on() -> bool {
+    fn is_on() -> bool {
         ONE_IN.load(Ordering::Relaxed) != 0
     }
 
     /// The session is about to handle this.
     #[cold]
-    pub(crate) fn session_hears(&self, now: Now, session: &mut Session, event: &session::Event) {
+    fn session_hears(&self, now: Now, session: &mut Session, event: &session::Event) {
         match event {
             session::Event::Asked {
                 connect_id,
@@ -92,19 +118,19 @@ impl Trail {
             session::Event::Sent {
                 connect_id,
                 request_id,
-            } => self.says_push(now, "pushed", session, (*connect_id, *request_id)),
+            } => self.says_push(now, "pushed", session, *connect_id, *request_id),
             session::Event::Acknowledged {
                 connect_id,
                 request_id,
                 ..
-            } => self.says_push(now, "acknowledged", session, (*connect_id, *request_id)),
+            } => self.says_push(now, "acknowledged", session, *connect_id, *request_id),
             _ => {}
         }
     }
 
     /// The owner is about to handle this.
     #[cold]
-    pub(crate) fn data_hears(&self, now: Now, event: &data::Event) {
+    fn data_hears(&self, now: Now, event: &data::Event) {
         let (node, message) = match event {
             data::Event::FromSession { session, message } => (session.node, message),
             data::Event::FromNode { node, parcel } => match &parcel.content {
@@ -125,7 +151,7 @@ impl Trail {
 
     /// The owner tells a session this.
     #[cold]
-    pub(crate) fn data_says(&self, now: Now, effect: &data::Effect) {
+    fn data_says(&self, now: Now, effect: &data::Effect) {
         match effect {
             data::Effect::ToSession { session, message } => {
                 self.says_version(now, "changed", Some(session.node), message);
@@ -157,11 +183,18 @@ impl Trail {
         }
     }
 
-    fn says_push(&self, now: Now, what: &str, session: &mut Session, push: (ConnectId, u32)) {
-        if let Some((data_info_id, version)) = session.shown_by(push.0, push.1) {
+    fn says_push(
+        &self,
+        now: Now,
+        what: &str,
+        session: &mut Session,
+        connection: ConnectId,
+        request_id: u32,
+    ) {
+        if let Some((data_info_id, version)) = session.shown_by(connection, request_id) {
             let step = Step {
                 version: Some(version),
-                connection: Some(push.0),
+                connection: Some(connection),
                 ..Step::default()
             };
             self.say(now, what, data_info_id, step);

@@ -2,8 +2,6 @@
 //!
 //! An operator gets one line that says what to change.
 
-use std::fmt;
-
 use rollcall_core::limits;
 use rollcall_io::executor::available_cpus;
 use rollcall_io::net::TransportKind;
@@ -24,13 +22,18 @@ const HTTP_PORTS: u64 = 3;
 const DESCRIPTORS_MIN: u64 = 1024;
 
 /// What this machine lacks, and what to do about it.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum HostError {
     /// The configuration requires io_uring, and the host does not allow it.
+    #[error("{0}; or set [node] runtime and transport to \"auto\" to run without it")]
     IoUring(probe::HostError),
     /// The configuration requires the ring transport, and the kernel lacks it.
+    #[error("{0}; set [node] transport = \"auto\" to run without it")]
     RingTransport(String),
     /// The limit of open files is too low.
+    #[error(
+        "limit of {have} open files is too low: {needed} or more are needed (ulimit -Hn, LimitNOFILE= of the unit)"
+    )]
     TooFewDescriptors {
         /// The hard limit.
         have: u64,
@@ -38,27 +41,6 @@ pub enum HostError {
         needed: u64,
     },
 }
-
-impl fmt::Display for HostError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::IoUring(error) => write!(
-                f,
-                "{error}; or set [node] runtime and transport to \"auto\" to run without it"
-            ),
-            Self::RingTransport(reason) => write!(
-                f,
-                "{reason}; set [node] transport = \"auto\" to run without it"
-            ),
-            Self::TooFewDescriptors { have, needed } => write!(
-                f,
-                "limit of {have} open files is too low: {needed} or more are needed (ulimit -Hn, LimitNOFILE= of the unit)"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for HostError {}
 
 /// What was found out about this machine; limits are the hard ones.
 #[derive(Clone, Debug)]

@@ -24,9 +24,10 @@ impl Shares {
         let memory = usize::try_from(memory.unwrap_or(u64::MAX)).unwrap_or(usize::MAX);
         let of_core = |part: usize| memory / part / cores;
         // What other nodes publish is copied to this one, and theirs to others: on the average each node has that many times its own.
-        let kept = match config.cluster.is_on() {
-            true => 1 + usize::from(config.cluster.copies),
-            false => 1,
+        let kept = if config.cluster.is_on() {
+            1 + usize::from(config.cluster.copies)
+        } else {
+            1
         };
         let registered = match config.session.published_bytes_max {
             0 => memory / 4 / kept,

@@ -1,7 +1,7 @@
 //! What travels on the lanes between the executors of one process.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,11 +11,10 @@ use rollcall_core::data::OwnerReport;
 use rollcall_core::meta::{MetaCommand, MetaState};
 use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_core::protocol::dns::{Found, Sought};
+use rollcall_core::protocol::nacos::Form;
 use rollcall_core::query::{Answer, Order, Query};
 use rollcall_core::session::lane::Lane;
-
-use crate::admin::Departure;
-use crate::session::nacos::Visit;
+use serde::{Deserialize, Serialize};
 
 /// One message between two executors.
 #[derive(Debug)]
@@ -75,6 +74,43 @@ pub(crate) enum ToCore {
     Visit(Ticket, Visit),
     /// End now.
     Stop,
+}
+
+/// A request to move clients to another node.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Departure {
+    /// The clients to move.
+    pub who: Leaving,
+    /// The target node as `host:port`. Clients that cannot be redirected pick a node themselves.
+    pub to: Option<Arc<str>>,
+}
+
+/// Selects the clients to move.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Leaving {
+    /// A fraction of all clients, oldest connection first.
+    Part {
+        /// The fraction, from 0 to 1.
+        part: f64,
+        /// Clients that connected after this stamp have moved already, and stay.
+        before: u64,
+    },
+    /// The client with this remote address.
+    One(SocketAddr),
+}
+
+/// A Nacos HTTP request about an instance that is kept alive by heartbeats. It is forwarded to the
+/// node that tracks those heartbeats, so the field order is part of the peer protocol.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Visit {
+    /// The HTTP method.
+    pub(crate) method: String,
+    /// The end of the request path.
+    pub(crate) what: String,
+    /// The request parameters.
+    pub(crate) form: Form,
+    /// The client's address.
+    pub(crate) peer: SocketAddr,
 }
 
 /// What a core cannot tell its clients by itself.

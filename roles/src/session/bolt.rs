@@ -1,38 +1,51 @@
 //! The session role on a core: what a frame means to the machine (`route`), and how its effects are carried out (`perform`).
 
 pub(crate) mod cancel;
-pub(crate) mod framing;
 pub(crate) mod refusal_log;
 
 use std::net::{IpAddr, SocketAddr};
 
+use rollcall_core::engine::{ClientEffect, Engine};
 use rollcall_core::model::names::{ConnectId, Interner, Name};
-use rollcall_core::protocol::bolt::{self, Consequence, Decoded, Frame, FrameError, Kind, Status};
+use rollcall_core::protocol::bolt::{
+    self, Consequence, Decoded, Frame, FrameError, Kind, Measured, Status,
+};
 use rollcall_core::protocol::sofa::{
     self, Acknowledgement, Glance, MessageError, register_response, server_exception,
 };
-use rollcall_core::session::answer::{Answer, ReplyTo};
-use rollcall_core::session::lane;
+use rollcall_core::session::answer::ReplyTo;
 use rollcall_core::session::request::Request;
-use rollcall_core::session::{self, Effect, Event, Refused};
+use rollcall_core::session::{self, Event, Refused};
 use rollcall_core::stats::Stats;
 use rollcall_io::clock::Clock;
-use rollcall_io::mesh::{Mesh, Place};
-use rollcall_io::net::{self, EndedBy, Flow, Net, Outgoing, Reason, Service};
+use rollcall_io::net::{EndedBy, Flow, FrameLen, Framing, Net, Outgoing, Reason, Service};
 use rollcall_io::seldom::Seldom;
 use rollcall_io::tls::Shown;
 
-use crate::node::worker::machines::Machines;
-use crate::runtime::messages::Message;
+use crate::runtime::change_trace::Trail;
 use crate::session::bolt::cancel::MayCancel;
-use crate::session::bolt::framing::Bolt;
 use crate::session::bolt::refusal_log::Complaints;
 use crate::session::connections::ConnectionListener;
 use crate::session::permissions::Rights;
 
+/// The framing of Bolt connections.
+#[derive(Debug)]
+pub(crate) struct Bolt;
+
+impl Framing for Bolt {
+    type Error = FrameError;
+
+    fn frame_len(bytes: &[u8]) -> Result<FrameLen, FrameError> {
+        Ok(match bolt::measure(bytes)? {
+            Measured::Whole { len } => FrameLen::Complete(len),
+            Measured::Incomplete { needed } => FrameLen::Incomplete { needed },
+        })
+    }
+}
+
 /// The machines of a core, and what is needed to understand for them and to act for them.
 pub(crate) struct Roles {
-    pub(crate) machines: Machines,
+    pub(crate) engine: Engine<Trail>,
     pub(crate) stats: Stats,
     names: Interner,
     /// Of registrations that name none.
@@ -42,8 +55,6 @@ pub(crate) struct Roles {
     may_cancel: MayCancel,
     refused_cancels: Seldom,
     pub(crate) rights: Rights,
-    /// A request went to another core in this turn.
-    pub(crate) has_asked_others: bool,
 }
 
 impl Service<Bolt> for Roles {
@@ -52,7 +63,7 @@ impl Service<Bolt> for Roles {
             listener.connected(connect_id, peer, local);
         }
         let stamp = Clock::stamp();
-        self.machines.hear(Event::Opened {
+        self.engine.enqueue(Event::Opened {
             connect_id,
             stamp,
             peer,
@@ -90,7 +101,7 @@ impl Service<Bolt> for Roles {
             | FrameError::TooLarge { .. } => &mut self.stats.frames_bad_length,
             FrameError::WrongCrc { .. } => &mut self.stats.frames_bad_crc,
         } += 1;
-        let Some(peer) = self.machines.session().peer(connect_id) else {
+        let Some(peer) = self.engine.session().peer(connect_id) else {
             return;
         };
         if let Some(untold) = self.complain(peer.ip(), "", "frame") {
@@ -99,14 +110,14 @@ impl Service<Bolt> for Roles {
     }
 
     fn sent(&mut self, connect_id: ConnectId, request_id: u32) {
-        self.machines.hear(Event::Sent {
+        self.engine.enqueue(Event::Sent {
             connect_id,
             request_id,
         });
     }
 
     fn writable(&mut self, connect_id: ConnectId) {
-        self.machines.hear(Event::Writable(connect_id));
+        self.engine.enqueue(Event::Writable(connect_id));
     }
 
     fn closed(&mut self, connect_id: ConnectId, ended_by: EndedBy) {
@@ -124,7 +135,7 @@ impl Service<Bolt> for Roles {
             // Who left while this core stood still may have done so because of that.
             EndedBy::Operator | EndedBy::Us(_) | EndedBy::PeerUnheard => session::EndedBy::Us,
         };
-        self.machines.hear(Event::Closed {
+        self.engine.enqueue(Event::Closed {
             connect_id,
             ended_by,
         });
@@ -133,7 +144,7 @@ impl Service<Bolt> for Roles {
 
 impl Roles {
     pub(crate) fn new(
-        machines: Machines,
+        engine: Engine<Trail>,
         names: Interner,
         stats: Stats,
         listeners: Vec<Box<dyn ConnectionListener>>,
@@ -141,7 +152,7 @@ impl Roles {
         may_cancel: MayCancel,
     ) -> Self {
         Self {
-            machines,
+            engine,
             stats,
             names,
             zone,
@@ -150,7 +161,6 @@ impl Roles {
             may_cancel,
             refused_cancels: MayCancel::refusals(),
             rights: Rights::default(),
-            has_asked_others: false,
         }
     }
 
@@ -160,7 +170,7 @@ impl Roles {
             Kind::Response { .. } => {
                 let delivered = sofa::acknowledgement(frame) == Acknowledgement::Delivered;
                 let request_id = frame.request_id;
-                self.machines.hear(Event::Acknowledged {
+                self.engine.enqueue(Event::Acknowledged {
                     connect_id,
                     request_id,
                     delivered,
@@ -191,9 +201,9 @@ impl Roles {
                 return Flow::Continue;
             }
         };
-        let now_ms = self.machines.now.wall_ms;
-        let machines = &mut self.machines;
-        let publishes = || machines.session().has_publishers(connect_id);
+        let now_ms = self.engine.now().wall_ms;
+        let engine = &mut self.engine;
+        let publishes = || engine.session().has_publishers(connect_id);
         let rights = &mut self.rights;
         rights.judge(connect_id, frame, &mut request, now_ms, publishes);
         if let Request::CancelAddresses(connections) = &request {
@@ -208,7 +218,7 @@ impl Roles {
             }
         }
         if let Some(data_info_id) = request.data_info_id()
-            && !self.machines.admit(connect_id, data_info_id)
+            && !self.engine.admit(connect_id, data_info_id)
         {
             return Flow::Pause;
         }
@@ -218,7 +228,7 @@ impl Roles {
             request_id: frame.request_id,
             one_way: matches!(frame.kind, Kind::OneWay { .. }),
         };
-        self.machines.hear(Event::Asked {
+        self.engine.enqueue(Event::Asked {
             connect_id,
             reply_to,
             request,
@@ -227,7 +237,7 @@ impl Roles {
     }
 
     fn peer_ip(&mut self, connect_id: ConnectId) -> Option<IpAddr> {
-        let peer = self.machines.session().peer(connect_id);
+        let peer = self.engine.session().peer(connect_id);
         peer.map(|peer| peer.ip().to_canonical())
     }
 
@@ -275,7 +285,7 @@ impl Roles {
             app,
             ..
         } = refused;
-        if let Some(peer) = self.machines.session().peer(connect_id)
+        if let Some(peer) = self.engine.session().peer(connect_id)
             && let Some(untold) = self.complain(peer.ip(), app, refusal.word())
         {
             tracing::warn!(target: "rollcall::session", connection = %connect_id, %peer, service, app, reason = %refusal, untold, "registration refused (repeats with this address and reason are counted, not logged)");
@@ -284,7 +294,7 @@ impl Roles {
 
     /// Whether the log shall have a line of this, and how many like it had none before.
     fn complain(&mut self, of: IpAddr, app: &str, kind: &'static str) -> Option<u64> {
-        let now = self.machines.now.monotonic;
+        let now = self.engine.now().monotonic;
         self.complaints.note(now, of, app, kind)
     }
 
@@ -302,47 +312,25 @@ impl Roles {
         } += 1;
     }
 
-    /// Carries out what the session wants.
-    pub(crate) fn perform(
-        &mut self,
-        effect: Effect,
-        net: &mut Net<Bolt>,
-        mesh: &mut Mesh<Message>,
-    ) {
+    /// Carries out an effect on a Bolt connection.
+    pub(crate) fn perform(&mut self, effect: ClientEffect, net: &mut Net<Bolt>) {
         match effect {
-            Effect::Answer {
+            ClientEffect::Answer {
                 connect_id,
                 reply_to,
                 mut answer,
             } => {
-                if let Answer::Refused(refused) = &answer {
-                    self.tell_refused(connect_id, refused);
-                }
                 if let Some(out) = net.out(connect_id) {
                     self.rights.put_in_words_of(connect_id, &mut answer);
                     answer.encode(reply_to, out.bytes());
                 }
             }
-            Effect::Push {
+            ClientEffect::Push {
                 connect_id,
                 request_id,
             } => self.push(connect_id, request_id, net),
-            Effect::Resume(connect_id) => net.resume(connect_id),
-            Effect::Close(connect_id) => net.close(connect_id, net::EndedBy::Operator),
-            Effect::TakenOff(clients) => MayCancel::tell_met(&clients),
-            Effect::ToCore { core, message } => {
-                self.has_asked_others |= matches!(message, lane::Lane::ToHome(_));
-                mesh.send(Place::Core(core), Message::Lane(message))
-            }
-            Effect::Follow { .. } | Effect::Unfollow { .. } => {
-                unreachable!("whoever has the connections to other centers does it")
-            }
-            Effect::Expel(_) | Effect::HoldGraces(_) => {
-                unreachable!("the shard of this core has heard it")
-            }
-            effect @ (Effect::ToData { .. } | Effect::Declare { .. } | Effect::ToNode { .. }) => {
-                unreachable!("{effect:?} does not leave the machines of its core")
-            }
+            ClientEffect::Resume(connect_id) => net.resume(connect_id),
+            ClientEffect::Close(connect_id) => net.close(connect_id, EndedBy::Operator),
         }
     }
 
@@ -351,11 +339,11 @@ impl Roles {
             return;
         };
         if !out.has_room() {
-            self.machines.session().no_room(connect_id, request_id);
+            self.engine.session().no_room(connect_id, request_id);
             return;
         }
         let Some(written) = self
-            .machines
+            .engine
             .session()
             .write_push(connect_id, request_id, out.bytes())
         else {
@@ -378,19 +366,15 @@ fn what_is_wrong(error: &MessageError) -> &'static str {
 #[cfg(test)]
 mod tests {
     use std::cell::RefCell;
-    use std::path::Path;
     use std::rc::Rc;
-    use std::sync::Arc;
-    use std::time::Duration;
 
-    use rollcall_core::data::journal::Durability;
-    use rollcall_core::limits;
+    use rollcall_core::data::Data;
+    use rollcall_core::data::journal::Journal;
+    use rollcall_core::engine::EngineOptions;
     use rollcall_core::model::names::{CoreId, DEFAULT_ZONE, Member, NodeId};
-    use rollcall_core::session::{Place, Rules};
+    use rollcall_core::model::version::DatumVersion;
+    use rollcall_core::session::{Place, Rules, Session};
     use rollcall_core::support::tables::Seed;
-
-    use crate::data::recovery::Journals;
-    use crate::node::worker::setup::Setup;
 
     use super::*;
 
@@ -414,22 +398,19 @@ mod tests {
     fn roles() -> Roles {
         let node = NodeId(1);
         let core = CoreId(0);
-        let place = Place::alone(Member { node, core }, 7, 1);
-        let setup = Setup {
-            rules: Rules::default(),
-            list_bytes_max: limits::LIST_BYTES,
-            journals: Journals::find(Path::new("none"), 1, Durability::Off).expect("nothing there"),
-            return_grace: Duration::ZERO,
-            protect: Duration::ZERO,
-            operators: Arc::default(),
-            operators_lost: false,
-            zone: Name::from(DEFAULT_ZONE),
-            may_cancel: MayCancel::default(),
-            listeners: Arc::new(|_| Vec::new()),
-        };
-        setup
-            .recover(place, Seed(7))
-            .expect("there is nothing to read")
+        let (me, seed) = (Member { node, core }, Seed(7));
+        let place = Place::alone(me, 7, 1);
+        let session = Session::with_rules(place, seed, Rules::default());
+        let data = Data::new(seed, DatumVersion::NOTHING_KNOWN, Journal::off());
+        let options = EngineOptions { me, cores: 1, seed };
+        Roles::new(
+            Engine::new(options, Clock::now(), session, data, Trail::new(core)),
+            Interner::new(seed),
+            Stats::default(),
+            Vec::new(),
+            Name::from(DEFAULT_ZONE),
+            MayCancel::default(),
+        )
     }
 
     #[test]

@@ -121,9 +121,10 @@ fn where_there_is_one_era_a_lost_or_damaged_word_on_it_is_made_up_for() {
     for is_damaged in [false, true] {
         let directory = directory(&["3/0/manifest", "3/1/manifest"]);
         say(&directory, 3, 2);
-        match is_damaged {
-            true => damage(&directory),
-            false => fs::remove_file(path(&directory, CURRENT)).expect("just written"),
+        if is_damaged {
+            damage(&directory)
+        } else {
+            fs::remove_file(path(&directory, CURRENT)).expect("just written")
         }
 
         let other = find(&directory, 1).expect("it can be taken over");
@@ -319,9 +320,10 @@ fn a_segment_that_is_missing_or_empty_is_a_gap_and_the_others_are_read() {
         for lost in [3, 4] {
             let directory = journal(&[3, 4]);
             let file = path(&directory, &segment_name(lost));
-            match is_empty {
-                true => fs::write(file, b"").expect("written"),
-                false => fs::remove_file(file).expect("it was there"),
+            if is_empty {
+                fs::write(file, b"").expect("written")
+            } else {
+                fs::remove_file(file).expect("it was there")
             }
 
             assert_eq!(found(&directory), (1, 1, true), "{lost}, empty: {is_empty}");

@@ -336,9 +336,10 @@ impl RaftPeers for LinkPeers {
     }
 
     fn at(&self, address: &str) -> Option<NodeId> {
-        match address == self.address {
-            true => Some(self.me),
-            false => self.links.at(address),
+        if address == self.address {
+            Some(self.me)
+        } else {
+            self.links.at(address)
         }
     }
 

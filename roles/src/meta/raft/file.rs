@@ -60,38 +60,25 @@ pub(crate) struct RaftFile {
 }
 
 /// Why something could not be written or read: the file, and what of it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{path}: {what}")]
 pub(crate) struct FileError {
     pub(crate) path: PathBuf,
     pub(crate) what: String,
 }
 
-impl fmt::Display for FileError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.path.display(), self.what)
-    }
-}
-
-impl std::error::Error for FileError {}
-
 /// What went wrong, before it is known in which file.
+#[derive(Debug, thiserror::Error)]
 enum Fault {
+    #[error("{0}")]
     Store(redb::Error),
+    #[error("{0}")]
     Record(String),
 }
 
 impl<E: Into<redb::Error>> From<E> for Fault {
     fn from(error: E) -> Self {
         Self::Store(error.into())
-    }
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Store(error) => error.fmt(f),
-            Self::Record(what) => f.write_str(what),
-        }
     }
 }
 

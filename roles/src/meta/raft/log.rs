@@ -43,7 +43,7 @@ impl Log {
     ) -> Result<Vec<LogEntry>, StorageError> {
         let range = (range.start_bound().cloned(), range.end_bound().cloned());
         // redb takes a range that ends before it begins for a mistake; Raft means that it wants nothing.
-        if is_empty(&range) {
+        if is_empty(range.0, range.1) {
             return Ok(Vec::new());
         }
         let entries = self
@@ -54,13 +54,13 @@ impl Log {
     }
 }
 
-fn is_empty((start, end): &(Bound<u64>, Bound<u64>)) -> bool {
-    let first = match *start {
+fn is_empty(start: Bound<u64>, end: Bound<u64>) -> bool {
+    let first = match start {
         Bound::Included(start) => start,
         Bound::Excluded(start) => start.saturating_add(1),
         Bound::Unbounded => 0,
     };
-    match *end {
+    match end {
         Bound::Included(end) => end < first,
         Bound::Excluded(end) => end <= first,
         Bound::Unbounded => false,

@@ -49,16 +49,9 @@ type Raft = openraft::Raft<TypeConfig>;
 type Metrics = RaftMetrics<u64, BasicNode>;
 
 /// Why a meta node does not start.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub struct StartError(String);
-
-impl fmt::Display for StartError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for StartError {}
 
 /// One meta node. It ends with [`Self::stop`].
 pub struct RaftNode<P> {

@@ -1,6 +1,5 @@
 //! What meta nodes say to each other, over whatever carries bytes between them.
 
-use std::fmt;
 use std::future::{Future, poll_fn};
 use std::iter;
 use std::pin::pin;
@@ -51,28 +50,14 @@ pub trait RaftPeers: 'static {
 }
 
 /// There is no way to a node, or its answer was lost with the way.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("peer unreachable")]
 pub struct Unreachable;
 
-impl fmt::Display for Unreachable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("peer unreachable")
-    }
-}
-
-impl std::error::Error for Unreachable {}
-
 /// Bytes that are no message of a meta node, or not the answer to what was asked.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid Raft message")]
 pub struct Malformed;
-
-impl fmt::Display for Malformed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("invalid Raft message")
-    }
-}
-
-impl std::error::Error for Malformed {}
 
 /// What one meta node asks of another.
 #[derive(Clone, Serialize, Deserialize)]
@@ -133,29 +118,20 @@ pub(crate) enum Arrived {
 }
 
 /// Why a node does not do what only a leader may.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub(crate) enum Declined {
     /// It does not lead, but perhaps this one does.
+    #[error("no Raft leader")]
     NotLeader(Option<u64>),
     /// Another change is under way.
+    #[error("another Raft membership change is in progress; retry shortly")]
     Busy,
     /// It may be done yet.
+    #[error("no response from a majority of the meta nodes; the change may still take effect")]
     Unknown,
     /// Nobody would be left who votes.
+    #[error("cannot remove the last meta node")]
     Last,
-}
-
-impl fmt::Display for Declined {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::NotLeader(_) => "no Raft leader",
-            Self::Busy => "another Raft membership change is in progress; retry shortly",
-            Self::Unknown => {
-                "no response from a majority of the meta nodes; the change may still take effect"
-            }
-            Self::Last => "cannot remove the last meta node",
-        })
-    }
 }
 
 /// Asks a node; an answer counts only within `patience`.

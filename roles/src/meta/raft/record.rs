@@ -5,17 +5,17 @@
 //! ```
 //! redb's own checksums are of pages; these also find a record that is whole but stands in the place of another.
 
-use std::fmt;
-
 /// Checksum and place.
 const HEAD: usize = 4 + 8;
 
 /// Why a record cannot be used.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Flaw {
     /// It has fewer bytes than its head.
+    #[error("has {0} bytes, less than its {HEAD}-byte header")]
     Short(usize),
     /// It has changed since it was written.
+    #[error("has checksum {found:08x}, expected {written:08x}")]
     Checksum {
         /// What it says.
         written: u32,
@@ -23,22 +23,11 @@ pub(crate) enum Flaw {
         found: u32,
     },
     /// It was written for another place.
+    #[error("was written for index {0}")]
     Place(u64),
     /// What it says is none of what is written there.
+    #[error("cannot be decoded")]
     Content,
-}
-
-impl fmt::Display for Flaw {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Short(bytes) => write!(f, "has {bytes} bytes, less than its {HEAD}-byte header"),
-            Self::Checksum { written, found } => {
-                write!(f, "has checksum {found:08x}, expected {written:08x}")
-            }
-            Self::Place(place) => write!(f, "was written for index {place}"),
-            Self::Content => f.write_str("cannot be decoded"),
-        }
-    }
 }
 
 /// The record of this body.

@@ -27,7 +27,7 @@ impl Applied {
     /// What the newest snapshot of a file holds.
     pub(super) fn of(file: &RaftFile) -> Result<Option<Self>, FileError> {
         let held = file.snapshot()?;
-        held.map(|held| read(file, held)).transpose()
+        held.map(|(meta, data)| read(file, meta, &data)).transpose()
     }
 
     /// Takes the next entry of the log; tells what came of its command.
@@ -95,8 +95,8 @@ impl Replica {
 }
 
 /// What a snapshot holds.
-fn read(file: &RaftFile, (meta, data): (Meta, Vec<u8>)) -> Result<Applied, FileError> {
-    let state = decode(&data).ok_or_else(|| FileError {
+fn read(file: &RaftFile, meta: Meta, data: &[u8]) -> Result<Applied, FileError> {
+    let state = decode(data).ok_or_else(|| FileError {
         path: file.path().to_owned(),
         what: format!("snapshot {} cannot be decoded", meta.snapshot_id),
     })?;
@@ -141,7 +141,7 @@ impl RaftStateMachine<TypeConfig> for Replica {
         let meta = meta.clone();
         let signature = meta.signature();
         let installed = self.disk.run(move |file| {
-            let applied = read(file, (meta.clone(), snapshot.to_vec()))?;
+            let applied = read(file, meta.clone(), &snapshot)?;
             file.save_snapshot(&meta, &snapshot)?;
             Ok(applied)
         });

@@ -83,14 +83,14 @@ impl Member {
             let census = self.census();
             let balance = self.clients.balance.as_ref();
             let round = balance.and_then(|it| it.borrow_mut().look(Clock::monotonic(), &census));
-            if let (Some(round), Some(control)) = (round, self.control.upgrade()) {
+            if let Some(round) = round {
                 tracing::info!(
                     target: "rollcall::cluster::clients",
                     clients = self.clients.here(),
                     part = round.part,
                     "rebalancing clients: moving some connections to nodes with fewer clients"
                 );
-                control.give_away(round);
+                self.node.shed_clients(round);
             }
             rt::beat(limits::CLIENTS_COUNTED_EVERY).await;
         }
@@ -98,10 +98,10 @@ impl Member {
 
     /// Counts those of this node, and hears of the others' from the leader.
     async fn count_clients(self: &Rc<Self>) {
-        let Some(control) = self.control.upgrade() else {
+        let Some(node) = self.node.admin.upgrade() else {
             return;
         };
-        if let Some(counts) = control.counts().await {
+        if let Ok(counts) = crate::admin::counts(&*node).await {
             self.clients.here.set(counts.connections);
             let (state, me) = (self.state(), self.me().id);
             self.clients.hear(me, counts.connections);

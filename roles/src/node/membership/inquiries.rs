@@ -14,10 +14,11 @@ use serde::{Deserialize, Serialize};
 
 use super::member::Member;
 use super::messages::INQUIRE;
+use crate::admin::Digest;
 use crate::admin::Pending;
-use crate::admin::api::digests::{self, Digest};
+use crate::admin::api::digests;
 use crate::meta::database::{decode, encode};
-use crate::session::nacos::Visit;
+use crate::runtime::messages::Visit;
 
 /// How long another node may take to count: it may be busy taking over slots, and whoever asks by `rollcall status` waits a little longer.
 const COUNT_PATIENCE: Duration = Duration::from_secs(3);
@@ -112,14 +113,14 @@ impl Member {
         if inquiry.of != self.me().id {
             return self.ask(inquiry.of, &inquiry).await;
         }
-        let control = self.control.upgrade()?;
+        let node = self.node.admin.upgrade()?;
         match inquiry.what {
-            Matter::Counts => Some(encode(&control.counts().await?)),
-            Matter::Digest(digest) => digests::answer(control, digest).await,
+            Matter::Counts => Some(encode(&crate::admin::counts(&*node).await.ok()?)),
+            Matter::Digest(digest) => digests::answer(node, digest).await,
             Matter::Clients => Some(encode(&self.clients.told())),
             Matter::RunMeta(runs) => Some(encode(&self.run_meta(runs).await)),
             Matter::Dismiss(node) => Some(encode(&self.dismiss(node).await)),
-            Matter::Visit(visit) => control.receive_visit(visit).await,
+            Matter::Visit(visit) => self.node.execute_forwarded(visit).await,
         }
     }
 
@@ -128,9 +129,10 @@ impl Member {
         let member = Rc::clone(self);
         rt::spawn(async move {
             let inquiry = Inquiry { of, what };
-            let answer = match of == member.me().id || member.links.is_up(of) {
-                true => member.tell_of(inquiry).await,
-                false => member.ask_over_another(&inquiry).await,
+            let answer = if of == member.me().id || member.links.is_up(of) {
+                member.tell_of(inquiry).await
+            } else {
+                member.ask_over_another(&inquiry).await
             };
             // Whoever asked may have left.
             let _ = tell.send(answer);

@@ -7,7 +7,7 @@
 use std::cell::{Cell, Ref, RefCell};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
@@ -29,12 +29,14 @@ use rollcall_io::signal::Signals;
 
 use super::clients::Clients;
 use super::following::Follower;
+use super::local_node::LocalNode;
 use super::messages::{Follow, Followed, Placed, Renewal};
 use super::recent::Recent;
 use super::slots::Slots;
 use crate::admin::{NotProposed, Proposed};
 use crate::meta::raft::{Health, RaftPlan, RaftPort, Times};
-use crate::node::control::{Answers, Control, sum};
+use crate::node::admin_settings::AdminSettings;
+use crate::node::core_client::{CoreReplies, total_affected};
 use crate::runtime::systemd;
 
 /// How often a start that waits for others looks whether it shall end.
@@ -80,14 +82,27 @@ pub(super) struct UnderWay {
     command: ClusterCommand,
     begun: Instant,
     /// What the cores say to it, once it was told.
-    met: Option<Answers>,
+    met: Option<CoreReplies>,
     tell: oneshot::Sender<Answered>,
 }
 
 /// What became of a proposal, and what the cores of this node say to it.
 pub(super) struct Answered {
     pub(super) outcome: Result<Outcome, NotCommitted>,
-    met: Option<Answers>,
+    met: Option<CoreReplies>,
+}
+
+/// The configuration of a [`Member`].
+pub(super) struct MemberOptions {
+    /// The entry that this node wants in the member list.
+    pub(super) me: Node,
+    pub(super) raft_plan: RaftPlan,
+    /// The configured number of replicas of each slot.
+    pub(super) replicas: usize,
+    /// How long other nodes must have too few clients before this node sheds some.
+    pub(super) balance_after: Duration,
+    /// The saved admin settings belong to a standalone node.
+    pub(super) was_standalone: bool,
 }
 
 /// This node in its cluster.
@@ -99,7 +114,7 @@ pub(crate) struct Member {
     pub(super) raft_plan: RaftPlan,
     /// Those that were started since this node serves.
     pub(super) raft_cores: RefCell<Vec<RunningCore>>,
-    pub(super) control: Weak<Control>,
+    pub(super) node: LocalNode,
     /// As it wants to be listed.
     pub(super) me: RefCell<Node>,
     pub(super) state: RefCell<ClusterState>,
@@ -130,20 +145,27 @@ pub(crate) struct Member {
 
 impl Member {
     pub(super) fn new(
-        local: Arc<Local>,
+        options: MemberOptions,
         links: Links,
-        (source, raft_plan): (Source, RaftPlan),
-        control: &Rc<Control>,
-        (me, was_alone): (Node, bool),
-        (slots, clients): (Slots, Clients),
+        source: Source,
+        node: LocalNode,
     ) -> Self {
+        let MemberOptions {
+            me,
+            raft_plan,
+            replicas,
+            balance_after,
+            was_standalone,
+        } = options;
         Self {
-            local,
+            local: Arc::clone(&raft_plan.local),
+            slots: Slots::new(replicas),
+            clients: Clients::new(me.id, balance_after),
             links,
             source: RefCell::new(source),
             raft_plan,
             raft_cores: RefCell::default(),
-            control: Rc::downgrade(control),
+            node,
             me: RefCell::new(me),
             state: RefCell::default(),
             place: Cell::default(),
@@ -152,10 +174,8 @@ impl Member {
             under_way: RefCell::default(),
             next_proposal: Cell::default(),
             leases: RefCell::default(),
-            slots,
-            clients,
             is_in_step: Cell::default(),
-            was_alone: Cell::new(was_alone),
+            was_alone: Cell::new(was_standalone),
             is_joining: Cell::default(),
             was_refused: Cell::default(),
             is_adopting: Cell::default(),
@@ -276,7 +296,7 @@ impl Member {
         let Answered { outcome, met } = self.propose_again(command).await;
         match outcome.map_err(NotProposed::NotCommitted)? {
             Ok(Done::Operators(applied)) => {
-                let met = sum(met.unwrap_or_default()).await;
+                let met = total_affected(met.unwrap_or_default()).await;
                 met.map(|met| Proposed { applied, met })
                     .map_err(NotProposed::Unanswered)
             }
@@ -428,11 +448,12 @@ impl Member {
     fn carry_out(&self, command: ClusterCommand, done: &Done, leaving: Option<&Node>) {
         match command {
             ClusterCommand::Operators(of_operators) => {
-                let Some(control) = self.control.upgrade().filter(|_| self.is_in_step()) else {
+                let Some(settings) = self.node.settings.upgrade().filter(|_| self.is_in_step())
+                else {
                     return;
                 };
-                let met = control.follow(of_operators.clone());
-                self.keep(&control);
+                let met = settings.apply_committed(of_operators.clone());
+                self.save(&settings);
                 let command = ClusterCommand::Operators(of_operators);
                 let mut under_way = self.under_way.borrow_mut();
                 let mut mine = under_way.values_mut();
@@ -475,16 +496,16 @@ impl Member {
 
     /// The cores hold what the cluster holds, from here on.
     pub(super) fn replace_at_cores(&self) {
-        if let Some(control) = self.control.upgrade().filter(|_| self.is_in_step()) {
+        if let Some(settings) = self.node.settings.upgrade().filter(|_| self.is_in_step()) {
             let operators = self.state.borrow().operators().clone();
-            control.replace(operators);
-            self.keep(&control);
+            settings.replace(operators);
+            self.save(&settings);
         }
     }
 
-    fn keep(&self, control: &Rc<Control>) {
+    fn save(&self, settings: &Rc<AdminSettings>) {
         if let Some(founding) = self.state.borrow().founding() {
-            control.keep(founding.cluster);
+            settings.save(founding.cluster);
         }
     }
 

@@ -93,18 +93,18 @@ impl Member {
         if self.is_in_step.get() || !is_member || self.is_adopting.get() {
             return;
         }
-        let Some(control) = self.control.upgrade() else {
+        let Some(settings) = self.node.settings.upgrade() else {
             return;
         };
         if self.was_alone.get() {
-            let alone = control.operators_data();
+            let alone = settings.state().clone();
             let nothing = MetaState::default();
             let held = self.state.borrow().operators().clone();
             if alone != nothing && held == nothing && self.can_be_adopted(&alone) {
                 return self.have_adopted(alone);
             }
             if alone != nothing && alone != held {
-                control.set_aside();
+                settings.back_up_standalone();
             }
             self.was_alone.set(false);
         }

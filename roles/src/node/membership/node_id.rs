@@ -1,6 +1,5 @@
 //! The id of a node: drawn once, kept in its data directory for ever. An empty directory is a new node.
 
-use std::fmt;
 use std::path::{Path, PathBuf};
 
 use rollcall_core::model::names::NodeId;
@@ -11,21 +10,11 @@ use rollcall_io::host::random_bytes;
 const FILE: &str = "node";
 
 /// Why a node does not know its id.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the node id file {file} {why}; restore the file, or remove it to join as a new node")]
 pub(crate) struct NodeIdError {
     file: PathBuf,
     why: String,
-}
-
-impl fmt::Display for NodeIdError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { file, why } = self;
-        let file = file.display();
-        write!(
-            f,
-            "the node id file {file} {why}; restore the file, or remove it to join as a new node"
-        )
-    }
 }
 
 /// The id that lies in `directory`. One is drawn, and on the medium before anybody is told, where none is.

@@ -17,7 +17,7 @@ use rollcall_io::executor::rt;
 
 use super::member::Member;
 use crate::admin::{NotProposed, SlotFacts};
-use crate::runtime::messages::Neighbours;
+use crate::runtime::messages::{Neighbours, ToCore};
 
 /// What this node does about slots.
 pub(super) struct Slots {
@@ -109,7 +109,7 @@ impl Member {
 
     /// The cores begin with a table that has this life of their node, and follow all others.
     fn tell_cores(&self) {
-        let Some(control) = self.control.upgrade() else {
+        let Some(cores) = self.node.cores.upgrade() else {
             return;
         };
         let (state, me) = (self.state(), self.me());
@@ -130,14 +130,15 @@ impl Member {
                 format!("{} ({})", node.name, node.advertised.links),
             )
         });
-        control.follow_slots(Arc::new(Neighbours {
+        let topology = Arc::new(Neighbours {
             table: Arc::new(table.clone()),
             others: others
                 .map(|node| (node.id, node.advertised.links.clone(), node.incarnation))
                 .collect(),
             incarnation: me.incarnation,
             labels: Arc::new(labels.collect()),
-        }));
+        });
+        cores.broadcast(|| ToCore::Follow(Arc::clone(&topology)));
         drop((state, me));
         self.wake();
     }

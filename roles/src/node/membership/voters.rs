@@ -49,9 +49,10 @@ impl Member {
         if self.is_changing_roles.replace(true) {
             return Err("a role change is already in progress on this node".to_owned());
         }
-        let changed = match runs {
-            true => self.begin_to_vote().await,
-            false => self.vote_no_more().await,
+        let changed = if runs {
+            self.begin_to_vote().await
+        } else {
+            self.vote_no_more().await
         };
         self.is_changing_roles.set(false);
         changed?;

@@ -44,12 +44,11 @@ impl Handover {
     /// The clients to hand over by now, each once, in any sequence.
     pub(super) fn due(&mut self, now: Instant) -> Vec<ConnectId> {
         let elapsed = now.since(self.started);
-        let left = match elapsed < self.over {
-            true => {
-                self.total
-                    - (self.total as f64 * elapsed.as_secs_f64() / self.over.as_secs_f64()) as usize
-            }
-            false => 0,
+        let left = if elapsed < self.over {
+            self.total
+                - (self.total as f64 * elapsed.as_secs_f64() / self.over.as_secs_f64()) as usize
+        } else {
+            0
         };
         self.clients.split_off(left.min(self.clients.len()))
     }

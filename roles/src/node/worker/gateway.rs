@@ -8,13 +8,12 @@ use rollcall_core::data;
 use rollcall_core::meta::centers::Center;
 use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId};
 use rollcall_core::protocol::nacos::Settings;
-use rollcall_core::session::answer::{Answer, ReplyTo};
-use rollcall_core::session::{Effect, Event};
+use rollcall_core::session::Event;
+use rollcall_core::session::answer::ReplyTo;
 use rollcall_io::net::{EndedBy, Reason, Service};
 
-use crate::session::bolt::Roles;
-use crate::session::bolt::framing::Bolt;
-use crate::session::nacos::Heard;
+use crate::session::bolt::{Bolt, Roles};
+use crate::session::gateway::Heard;
 use crate::session::nacos::persistent::is_of_nacos;
 
 use super::Driver;
@@ -22,27 +21,30 @@ use super::Driver;
 impl Driver {
     /// Takes up what they say.
     pub(super) fn hear_foreign(&mut self) -> bool {
-        self.nacos.look(self.roles.machines.now.monotonic);
-        if self.nacos.is_quiet() || !self.mesh.has_room() {
+        self.frontends.apis.look(self.now().monotonic);
+        if self.frontends.apis.is_quiet() || !self.transport.mesh.has_room() {
             return false;
         }
-        let nacos = Rc::clone(&self.nacos);
-        for message in nacos.take_for_control() {
+        let apis = Rc::clone(&self.frontends.apis);
+        for message in apis.gateway.control.take_for_control() {
             self.tell_control(message);
         }
-        for service in nacos.take_renewed() {
-            self.roles.machines.tell_data(data::Event::Renew(service));
+        for service in apis.nacos.take_renewed() {
+            self.roles
+                .engine
+                .handle_data_event(data::Event::Renew(service));
         }
-        for connection in nacos.take_unheard() {
-            nacos.hear(&connection, |heard| self.roles.hear(connection.id, heard));
+        for connection in apis.gateway.take_unheard() {
+            apis.gateway
+                .hear(&connection, |heard| self.roles.hear(connection.id, heard));
         }
         true
     }
 
     /// Answers those who ask by DNS.
     pub(super) fn hear_questions(&mut self) -> bool {
-        let now = self.roles.machines.now.monotonic;
-        let dns = self.dns.as_ref();
+        let now = self.now().monotonic;
+        let dns = self.frontends.dns.as_ref();
         dns.is_some_and(|dns| {
             dns.look(now);
             dns.serve(now)
@@ -51,11 +53,11 @@ impl Driver {
 
     /// Takes up what other data centers tell.
     pub(super) fn hear_centers(&mut self) -> bool {
-        if self.centers.is_quiet() || !self.mesh.has_room() {
+        if self.frontends.centers.is_quiet() || !self.transport.mesh.has_room() {
             return false;
         }
-        for told in self.centers.take() {
-            self.roles.machines.hear(Event::FromCenter(told));
+        for told in self.frontends.centers.take() {
+            self.roles.engine.enqueue(Event::FromCenter(told));
         }
         true
     }
@@ -69,7 +71,7 @@ impl Driver {
             self.follow_keys(stored);
         }
         if let Some(service) = stored.and_then(Settings::service) {
-            self.nacos.renew_later(service);
+            self.frontends.apis.nacos.renew_later(service);
         }
         self.keep_persistent(stored);
     }
@@ -77,8 +79,8 @@ impl Driver {
     /// These are the keys from here on. Whoever may do less by that is to come again and be judged anew; what it publishes awaits it, unless it may
     /// publish nothing any more.
     pub(super) fn follow_keys(&mut self, stored: Option<&DataInfoId>) {
-        let keys = Rc::clone(self.nacos.keys());
-        let operators = self.roles.machines.session().operators();
+        let keys = Rc::clone(self.frontends.apis.gateway.keys());
+        let operators = self.roles.engine.session().operators();
         let former = keys.borrow_mut().read(operators);
         if stored.is_none() {
             return;
@@ -86,9 +88,10 @@ impl Driver {
         // Many connections come by few keys.
         let mut losses = BTreeMap::new();
         for id in self.open_connections() {
-            let who = match id.is_foreign() {
-                true => self.nacos.who(id),
-                false => self.roles.rights.who(id).map(Box::from),
+            let who = if id.is_foreign() {
+                self.frontends.apis.gateway.who(id)
+            } else {
+                self.roles.rights.who(id).map(Box::from)
             };
             let loss = losses.entry(who).or_insert_with_key(|who| {
                 let keys = keys.borrow();
@@ -104,59 +107,36 @@ impl Driver {
 
     /// These are the other data centers that operators have named.
     pub(super) fn follow_centers(&mut self) {
-        let operators = self.roles.machines.session().operators();
-        self.centers.be(Center::all(operators));
+        let operators = self.roles.engine.session().operators();
+        self.frontends.centers.be(Center::all(operators));
     }
 
     /// What clients of Nacos have stored may be another: what stands there, or all of it.
     pub(super) fn keep_persistent(&mut self, stored: Option<&DataInfoId>) {
-        let operators = self.roles.machines.session().operators();
+        let operators = self.roles.engine.session().operators();
         match stored {
             _ if self.core != CoreId(0) => {}
-            Some(id) if is_of_nacos(id) => self.nacos.follow_stored(id, operators),
+            Some(id) if is_of_nacos(id) => self.frontends.apis.nacos.follow_stored(id, operators),
             Some(_) => {}
-            None => self.nacos.follow_all_stored(operators),
-        }
-    }
-
-    /// Carries out what the session wants, of whichever connection.
-    pub(super) fn perform_one(&mut self, effect: Effect) {
-        match effect.connect_id() {
-            None => match effect {
-                Effect::Follow {
-                    center,
-                    data_info_id,
-                } => self.centers.follow(&center, data_info_id),
-                Effect::Unfollow {
-                    center,
-                    data_info_id,
-                } => self.centers.unfollow(&center, &data_info_id),
-                effect => self.roles.perform(effect, &mut self.net, &mut self.mesh),
-            },
-            Some(id) if id.is_foreign() => {
-                if let Effect::Answer {
-                    answer: Answer::Refused(refused),
-                    ..
-                } = &effect
-                {
-                    self.roles.tell_refused(id, refused);
-                }
-                self.nacos.perform(effect, self.roles.machines.session());
-            }
-            Some(_) => self.roles.perform(effect, &mut self.net, &mut self.mesh),
+            None => self.frontends.apis.nacos.follow_all_stored(operators),
         }
     }
 
     pub(super) fn close(&mut self, id: ConnectId, ended_by: EndedBy) {
-        match id.is_foreign() {
-            true => self.nacos.close(id, ended_by),
-            false => self.net.close(id, ended_by),
+        if id.is_foreign() {
+            self.frontends.apis.gateway.close(id, ended_by)
+        } else {
+            self.frontends.bolt.close(id, ended_by)
         }
     }
 
     pub(super) fn open_connections(&self) -> Vec<ConnectId> {
-        let foreign = self.nacos.open_connections();
-        self.net.open_connections().chain(foreign).collect()
+        let foreign = self.frontends.apis.gateway.open_connections();
+        self.frontends
+            .bolt
+            .open_connections()
+            .chain(foreign)
+            .collect()
     }
 }
 
@@ -169,18 +149,18 @@ impl Roles {
             }
             Heard::Asked { number, request } => {
                 if let Some(service) = request.data_info_id()
-                    && !self.machines.admit(connect_id, service)
+                    && !self.engine.admit(connect_id, service)
                 {
                     return Err(Heard::Asked { number, request });
                 }
                 let reply_to = ReplyTo::number(number);
-                self.machines.hear(Event::Asked {
+                self.engine.enqueue(Event::Asked {
                     connect_id,
                     reply_to,
                     request,
                 });
             }
-            Heard::Acknowledged { number, is_taken } => self.machines.hear(Event::Acknowledged {
+            Heard::Acknowledged { number, is_taken } => self.engine.enqueue(Event::Acknowledged {
                 connect_id,
                 request_id: number,
                 delivered: is_taken,

@@ -41,12 +41,15 @@ impl Driver {
     /// This is who has which slot from here on, and where the others are reached.
     pub(super) fn follow(&mut self, neighbours: &Neighbours) {
         let incarnation = Incarnation(neighbours.incarnation);
-        self.roles.machines.trail.labels = Arc::clone(&neighbours.labels);
-        self.roles.machines.follow(incarnation, &neighbours.table);
-        let Some(links) = &mut self.links else {
+        self.roles.engine.observer.labels = Arc::clone(&neighbours.labels);
+        self.roles
+            .engine
+            .install_table(incarnation, &neighbours.table);
+        let Some(links) = &mut self.transport.links else {
             return;
         };
-        let cores = u16::try_from(self.mesh.cores()).expect("cores are numbered in 16 bits");
+        let cores =
+            u16::try_from(self.transport.mesh.cores()).expect("cores are numbered in 16 bits");
         if links.parcels.is_none() {
             match Parcels::start(&links.local, self.core, cores, links.ringer.clone()) {
                 Ok(parcels) => links.parcels = Some(parcels),
@@ -63,31 +66,37 @@ impl Driver {
     }
 
     /// Takes up what other nodes say, unless other cores do not keep up.
-    pub(super) fn hear_neighbours(&mut self) -> bool {
-        let parcels = self.links.as_mut().and_then(|it| it.parcels.as_mut());
+    pub(super) fn poll_peers(&mut self) -> bool {
+        let parcels = self
+            .transport
+            .links
+            .as_mut()
+            .and_then(|it| it.parcels.as_mut());
         let Some(parcels) = parcels.filter(|it| !it.is_quiet()) else {
             return false;
         };
-        if !self.mesh.has_room() {
+        if !self.transport.mesh.has_room() {
             return false;
         }
         for arrival in parcels.take() {
             match arrival {
                 // Only what this core says goes out over its links.
-                Arrival::Linked(node, Direction::Out) => self.roles.machines.hear_linked(node),
+                Arrival::Linked(node, Direction::Out) => self.roles.engine.on_linked(node),
                 Arrival::Linked(node, Direction::In) => {
-                    for index in 0..self.mesh.cores() {
-                        self.mesh.send(place(index), Message::Linked(node));
+                    for index in 0..self.transport.mesh.cores() {
+                        self.transport
+                            .mesh
+                            .send(place(index), Message::Linked(node));
                     }
                 }
                 Arrival::Parcel(node, parcel) => {
                     let core = self.core_of(parcel.slot);
-                    if core == self.core && self.mesh.cores() == 1 {
-                        self.roles.machines.hear_node(node, parcel);
+                    if core == self.core && self.transport.mesh.cores() == 1 {
+                        self.roles.engine.on_peer_message(node, parcel);
                     } else {
                         // Also to this core, for which a word on a new link may be on its way.
                         let message = Message::FromNode(node, parcel);
-                        self.mesh.send(Place::Core(core), message);
+                        self.transport.mesh.send(Place::Core(core), message);
                     }
                 }
             }
@@ -96,31 +105,36 @@ impl Driver {
     }
 
     /// Sends what this core says to other nodes, and has meta told what it reports.
-    pub(super) fn tell_neighbours(&mut self) {
-        let machines = &mut self.roles.machines;
-        if !machines.owner_reports.is_empty() {
-            for report in machines.owner_reports.drain(..) {
+    pub(super) fn send_to_peers(&mut self) {
+        let output = &mut self.roles.engine.output;
+        if !output.owner_reports.is_empty() {
+            for report in output.owner_reports.drain(..) {
                 let report = Message::ToControl(ToControl::Owner(report));
-                self.mesh.send(Place::Control, report);
+                self.transport.mesh.send(Place::Control, report);
             }
         }
-        if machines.parcels.is_empty() {
+        if output.peers.is_empty() {
             return;
         }
-        let links = self.links.as_mut().and_then(|links| links.parcels.as_mut());
+        let links = self
+            .transport
+            .links
+            .as_mut()
+            .and_then(|links| links.parcels.as_mut());
         match links {
             Some(links) => {
-                for (node, parcel) in machines.parcels.drain(..) {
+                for (node, parcel) in output.peers.drain(..) {
                     links.tell(node, parcel);
                 }
             }
             // They hear of a link before anything else.
-            None => machines.parcels.clear(),
+            None => output.peers.clear(),
         }
     }
 
     fn core_of(&self, slot: Slot) -> CoreId {
-        let cores = u16::try_from(self.mesh.cores()).expect("cores are numbered in 16 bits");
+        let cores =
+            u16::try_from(self.transport.mesh.cores()).expect("cores are numbered in 16 bits");
         slot.core(cores)
     }
 }

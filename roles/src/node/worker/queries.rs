@@ -18,28 +18,26 @@ impl Driver {
         };
         let answer = self.answer(&query);
         self.tell_control(ToControl::Answered(ticket, answer));
-        self.mesh.flush();
+        self.transport.mesh.flush();
         true
     }
 
     fn answer(&mut self, query: &Query) -> Answer {
-        let Self {
-            net, nacos, roles, ..
-        } = self;
         if *query == Query::Stats {
             return Answer::Stats(Box::new(self.stats()));
         }
+        let (frontends, roles) = (&mut self.frontends, &mut self.roles);
         if let Query::Busiest { named } = query {
-            let now = roles.machines.now.monotonic;
-            return Answer::Busiest(roles.machines.data.busiest(now, named));
+            let now = roles.engine.now().monotonic;
+            return Answer::Busiest(roles.engine.data().busiest(now, named));
         }
-        if let Some(answer) = roles.machines.data.answer(query) {
+        if let Some(answer) = roles.engine.data().answer(query) {
             return answer;
         }
-        let net = std::cell::RefCell::new(net);
+        let net = std::cell::RefCell::new(&mut frontends.bolt);
         let facts = |connect_id: ConnectId| {
             if connect_id.is_foreign() {
-                return nacos.facts(connect_id);
+                return frontends.apis.gateway.facts(connect_id);
             }
             let facts = net.borrow_mut().facts(connect_id);
             facts.map_or_else(Facts::default, |facts| Facts {
@@ -48,10 +46,10 @@ impl Driver {
                 ..Facts::default()
             })
         };
-        let answer = roles.machines.session().answer(query, facts);
+        let answer = roles.engine.session().answer(query, facts);
         match answer.expect("a question is for the data role or for the session role") {
             Answer::Counts(mut counts) => {
-                roles.machines.data.count(&mut counts);
+                roles.engine.data().count(&mut counts);
                 Answer::Counts(counts)
             }
             answer => answer,
@@ -60,19 +58,19 @@ impl Driver {
 
     fn stats(&mut self) -> Stats {
         let mut stats = self.roles.stats.clone();
-        stats.add(self.roles.machines.session().gauge());
-        stats.add(self.roles.machines.data.gauge());
-        self.net.tell_traffic(&mut stats);
-        self.nacos.tell_traffic(&mut stats);
-        stats.nacos_refused = self.nacos.refused();
-        if let Some(dns) = &self.dns {
+        stats.add(self.roles.engine.session().gauge());
+        stats.add(self.roles.engine.data_mut().gauge());
+        self.frontends.bolt.tell_traffic(&mut stats);
+        self.frontends.apis.nacos.tell_traffic(&mut stats);
+        stats.nacos_refused = self.frontends.apis.gateway.refused();
+        if let Some(dns) = &self.frontends.dns {
             dns.tell_counts(&mut stats);
         }
         stats.cpu_ms = u64::try_from(Clock::on_cpu().as_millis()).unwrap_or(u64::MAX);
-        stats.center_services = self.centers.follows() as u64;
-        stats.centers_lost = self.centers.lost_count() as u64;
-        stats.queue_outbox = (0..self.mesh.cores())
-            .map(|core| self.mesh.owed(place(core)) as u64)
+        stats.center_services = self.frontends.centers.follows() as u64;
+        stats.centers_lost = self.frontends.centers.lost_count() as u64;
+        stats.queue_outbox = (0..self.transport.mesh.cores())
+            .map(|core| self.transport.mesh.owed(place(core)) as u64)
             .sum();
         stats
     }

@@ -18,9 +18,10 @@ pub(crate) struct Questions {
 
 impl Questions {
     pub(crate) fn put(&mut self, ticket: Ticket, query: Query) {
-        let waiting = match query.is_short() {
-            true => &mut self.short,
-            false => &mut self.long,
+        let waiting = if query.is_short() {
+            &mut self.short
+        } else {
+            &mut self.long
         };
         if waiting.len() == limits::QUESTIONS_WAITING_MAX {
             // The control executor never has so many under way: it has given up on this one.

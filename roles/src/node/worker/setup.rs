@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rollcall_core::data::Data;
 use rollcall_core::data::journal::{Durability, Journal, Life};
+use rollcall_core::engine::{Engine, EngineOptions};
 use rollcall_core::meta::MetaState;
 use rollcall_core::model::names::{CoreId, Interner, Name};
 use rollcall_core::model::version::DatumVersion;
@@ -14,7 +15,7 @@ use rollcall_core::support::tables::Seed;
 use rollcall_io::clock::Clock;
 
 use crate::data::recovery::{CLUSTER, Journals, RecoveryError};
-use crate::node::worker::machines::Machines;
+use crate::runtime::change_trace::Trail;
 use crate::session::bolt::Roles;
 use crate::session::bolt::cancel::MayCancel;
 use crate::session::connections::MakeListeners;
@@ -54,12 +55,13 @@ impl Setup {
         let cores = place.cores;
         let session = Session::with_rules(place, seed, self.rules.clone());
         let session = session.with_operators(MetaState::clone(&self.operators));
-        let machines = Machines::new((me, cores), seed, session, data);
+        let options = EngineOptions { me, cores, seed };
+        let engine = Engine::new(options, Clock::now(), session, data, Trail::new(me.core));
         let listeners = (self.listeners)(me.core);
         let zone = Name::clone(&self.zone);
         let may_cancel = self.may_cancel.clone();
         Ok(Roles::new(
-            machines, names, stats, listeners, zone, may_cancel,
+            engine, names, stats, listeners, zone, may_cancel,
         ))
     }
 

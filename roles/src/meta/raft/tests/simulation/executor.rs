@@ -168,9 +168,10 @@ impl Executor {
     /// Stops the tasks and timers of a node, or lets them go on.
     pub(super) fn freeze(&self, node: u64, is_frozen: bool) {
         let mut frozen = self.frozen.borrow_mut();
-        match is_frozen {
-            true => frozen.insert(node),
-            false => frozen.remove(&node),
+        if is_frozen {
+            frozen.insert(node)
+        } else {
+            frozen.remove(&node)
         };
     }
 

@@ -38,7 +38,7 @@ impl Control {
         value: Option<Arc<str>>,
     ) -> Result<(), String> {
         let held = {
-            let meta = self.meta.borrow();
+            let meta = self.settings.state();
             persistent::check(&meta, client, &id, value.as_deref())?;
             meta.provided(&id).map(|held| held.version)
         };

@@ -1,0 +1,176 @@
+//! The node's admin settings: switches, blacklist, persistent data and disabled clients.
+//!
+//! Every data core holds a replica. Commands reach the cores over ordered channels, so all
+//! replicas apply the same commands in the same order. A standalone node validates a command and
+//! writes it to disk first. In a cluster Raft orders the commands, and the file is written after.
+
+use std::cell::{Cell, Ref, RefCell};
+use std::rc::Rc;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use futures_channel::oneshot;
+use rollcall_core::meta::cluster::ClusterId;
+use rollcall_core::meta::{Applied, MetaCommand, MetaState};
+use rollcall_io::executor::rt;
+
+use crate::admin::{NotProposed, Pending, Proposed, Unanswered};
+use crate::meta::store::Operators;
+use crate::node::core_client::{CoreClient, CoreReplies, total_affected};
+use crate::runtime::messages::ToCore;
+
+/// The authoritative admin settings of this node, and their file.
+pub(crate) struct AdminSettings {
+    cores: Rc<CoreClient>,
+    /// The state that every core has or is about to receive.
+    state: RefCell<MetaState>,
+    /// Locked by the blocking writer task. Writes do not overlap.
+    store: Arc<Mutex<Operators>>,
+    /// Closes when the last proposed command has been sent to the cores or refused.
+    last_command: RefCell<oneshot::Receiver<()>>,
+    /// The state changed after the last write began.
+    is_dirty: Cell<bool>,
+    is_saving: Cell<bool>,
+}
+
+impl AdminSettings {
+    /// `state` is the content of `store`.
+    pub(crate) fn new(cores: Rc<CoreClient>, store: Operators, state: MetaState) -> Self {
+        Self {
+            cores,
+            state: RefCell::new(state),
+            store: Arc::new(Mutex::new(store)),
+            last_command: RefCell::new(oneshot::channel().1),
+            is_dirty: Cell::default(),
+            is_saving: Cell::default(),
+        }
+    }
+
+    pub(crate) fn state(&self) -> Ref<'_, MetaState> {
+        self.state.borrow()
+    }
+
+    /// Applies a command that the cluster has committed.
+    pub(crate) fn apply_committed(&self, command: MetaCommand) -> CoreReplies {
+        // A command that the cluster's state refused is refused here in the same way.
+        let _ = self.state.borrow_mut().apply(command.clone());
+        self.send_to_cores(&command)
+    }
+
+    /// Replaces the whole state, here and on the cores.
+    pub(crate) fn replace(&self, state: MetaState) {
+        self.cores
+            .broadcast(|| ToCore::Replace(Box::new(state.clone())));
+        self.state.replace(state);
+    }
+
+    /// Saves the cluster's settings for the next start, in the background. Changes that arrive
+    /// during a write are merged into the next write.
+    pub(crate) fn save(self: &Rc<Self>, cluster: ClusterId) {
+        self.is_dirty.set(true);
+        if self.is_saving.replace(true) {
+            return;
+        }
+        let settings = Rc::clone(self);
+        rt::spawn(async move {
+            while settings.is_dirty.replace(false) {
+                let store = Arc::clone(&settings.store);
+                let state = settings.state().clone();
+                let written = rt::spawn_blocking(move || {
+                    let mut store = store.lock().unwrap_or_else(PoisonError::into_inner);
+                    store.replace(&state, Some(cluster))
+                });
+                if let Ok(Err(error)) = written.await {
+                    tracing::warn!(target: "rollcall::control", %error, "cannot save the admin settings; a restart without the cluster would use older ones");
+                }
+            }
+            settings.is_saving.set(false);
+        });
+    }
+
+    /// Backs up the standalone settings before the cluster's settings replace them.
+    pub(crate) fn back_up_standalone(&self) {
+        let store = self.store.lock();
+        let backup = store.unwrap_or_else(PoisonError::into_inner).set_aside();
+        match backup {
+            Ok(file) => {
+                tracing::warn!(target: "rollcall::control", file = %file.display(), "the cluster's admin settings replace this node's standalone settings; a copy of those was saved")
+            }
+            Err(error) => {
+                tracing::error!(target: "rollcall::control", %error, "the cluster's admin settings replace this node's standalone settings; cannot save a copy of those")
+            }
+        }
+    }
+
+    /// Commits a command on a standalone node, after all commands proposed before it.
+    pub(crate) fn propose_standalone(
+        self: Rc<Self>,
+        command: MetaCommand,
+    ) -> Pending<Result<Proposed, NotProposed>> {
+        let (done, next) = oneshot::channel::<()>();
+        let previous = self.last_command.replace(next);
+        let (reply, response) = oneshot::channel();
+        // A separate task finishes the command even if the requester is cancelled.
+        rt::spawn(async move {
+            // The channel carries no value; it only closes.
+            let _ = previous.await;
+            let committed = self.commit(command).await;
+            drop(done);
+            let result = match committed {
+                Ok((applied, replies)) => total_affected(replies)
+                    .await
+                    .map(|met| Proposed { applied, met })
+                    .map_err(NotProposed::Unanswered),
+                Err(error) => Err(error),
+            };
+            // The requester may have been cancelled.
+            let _ = reply.send(result);
+        });
+        Box::pin(async {
+            let stopped = |_| Unanswered {
+                core: None,
+                why: "the node has stopped".to_owned(),
+            };
+            response
+                .await
+                .map_err(stopped)
+                .map_err(NotProposed::Unanswered)?
+        })
+    }
+
+    /// Validates a command, writes it to disk, applies it here, and sends it to the cores.
+    async fn commit(&self, command: MetaCommand) -> Result<(Applied, CoreReplies), NotProposed> {
+        let mut after = self.state().clone();
+        let applied = after.apply(command.clone());
+        let applied = applied.map_err(NotProposed::Refused)?;
+        if after != *self.state() {
+            after = self.write(command.clone(), after).await?;
+            self.state.replace(after);
+        }
+        Ok((applied, self.send_to_cores(&command)))
+    }
+
+    /// Writes a command to disk and hands back `after`, the state that results from it.
+    async fn write(
+        &self,
+        command: MetaCommand,
+        after: MetaState,
+    ) -> Result<MetaState, NotProposed> {
+        let store = Arc::clone(&self.store);
+        let written = rt::spawn_blocking(move || {
+            let mut store = store.lock().unwrap_or_else(PoisonError::into_inner);
+            store.record(&command, &after).map(|()| after)
+        });
+        let why = match written.await {
+            Ok(Ok(after)) => return Ok(after),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "the writer thread panicked".to_owned(),
+        };
+        tracing::error!(target: "rollcall::control", why, "admin change rejected: cannot write it to disk");
+        Err(NotProposed::NotStored(why))
+    }
+
+    fn send_to_cores(&self, command: &MetaCommand) -> CoreReplies {
+        self.cores
+            .request_all(|ticket| ToCore::Apply(ticket, command.clone()))
+    }
+}

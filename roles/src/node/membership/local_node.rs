@@ -1,0 +1,43 @@
+//! The parts of the node that the cluster membership acts on.
+
+use std::rc::Weak;
+
+use rollcall_core::meta::balance::Round;
+use rollcall_core::model::names::CoreId;
+use rollcall_io::clock::Clock;
+
+use crate::admin;
+use crate::node::admin_settings::AdminSettings;
+use crate::node::core_client::CoreClient;
+use crate::runtime::messages::{Departure, Leaving, ToControl, ToCore, Visit};
+
+/// Handles to the control executor's state. They are weak because that state owns the membership.
+pub(crate) struct LocalNode {
+    pub(crate) cores: Weak<CoreClient>,
+    pub(crate) settings: Weak<AdminSettings>,
+    /// Answers the admin queries of peers.
+    pub(crate) admin: Weak<dyn admin::Node>,
+}
+
+impl LocalNode {
+    /// Asks some clients to reconnect to other nodes, spread over time.
+    pub(super) fn shed_clients(&self, round: Round) {
+        let who = Leaving::Part {
+            part: round.part,
+            before: Clock::stamp_of(round.uneven_for),
+        };
+        if let Some(cores) = self.cores.upgrade() {
+            cores.broadcast(|| ToCore::SendAway(Departure { who, to: None }));
+        }
+    }
+
+    /// Executes a Nacos request that a peer forwarded. The first core tracks all heartbeats.
+    pub(super) async fn execute_forwarded(&self, request: Visit) -> Option<Vec<u8>> {
+        let cores = self.cores.upgrade()?;
+        let reply = cores.request(CoreId(0), |ticket| ToCore::Visit(ticket, request));
+        match reply.await {
+            Ok(ToControl::Visited(_, response)) => Some(response),
+            _ => None,
+        }
+    }
+}
