@@ -3,6 +3,7 @@
 pub mod bolt;
 pub mod dns;
 pub mod grpc;
+pub mod http;
 pub mod json;
 pub mod nacos;
 pub mod sofa;

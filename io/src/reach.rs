@@ -4,13 +4,12 @@ use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
+use rollcall_core::protocol::http::{STATUS_PREFIX_BYTES, parse_status};
+
 use crate::executor::rt;
 use crate::runtime::TcpStream;
 use crate::tls::Trust;
 use crate::wire::Wire;
-
-/// `HTTP/1.1 200`
-const STATUS_ENDS_AT: usize = 12;
 
 /// Whether a connection to this address is taken within so long; it is closed at once.
 pub async fn answers(address: SocketAddr, within: Duration) -> bool {
@@ -24,11 +23,11 @@ pub async fn answers_at(address: SocketAddr, path: &str, within: Duration) -> bo
         let wire = Dialled::to(&address.to_string(), within).await?;
         wire.say(request.as_bytes()).await?;
         let mut answer = Vec::new();
-        while answer.len() < STATUS_ENDS_AT && wire.hear(&mut answer).await? > 0 {}
+        while answer.len() < STATUS_PREFIX_BYTES && wire.hear(&mut answer).await? > 0 {}
         io::Result::Ok(answer)
     };
     let answer = rt::within(within, asked).await;
-    answer.is_some_and(|it| it.is_ok_and(|it| it.get(8..STATUS_ENDS_AT) == Some(b" 200")))
+    answer.is_some_and(|it| it.is_ok_and(|it| parse_status(&it) == Some(200)))
 }
 
 /// Where `host:port` leads at this moment. A host's resolver may take long.

@@ -7,6 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use rollcall_core::limits;
+use rollcall_core::protocol::http;
 
 use crate::Settings;
 use crate::clock::random;
@@ -80,9 +81,10 @@ fn look(registry: &Registry) -> Result<(), String> {
             Err(error) => why.push(format!("{node}: {error}")),
         }
     }
-    match why.is_empty() {
-        true => Ok(()),
-        false => Err(why.join(", ")),
+    if why.is_empty() {
+        Ok(())
+    } else {
+        Err(why.join(", "))
     }
 }
 
@@ -94,14 +96,16 @@ fn ask(settings: &Settings, node: &str) -> io::Result<String> {
     // Version 1.0: the answer ends with the connection, and comes in one piece.
     let question = format!("GET /api/servers/query HTTP/1.0\r\nHost: {node}\r\n\r\n");
     let answer = exchange(settings, node, stream, &question)?;
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap_or_default();
-    let status = head.lines().next().unwrap_or_default();
-    match status.split(' ').nth(1) {
-        Some("200") => Ok(body.to_owned()),
-        _ => Err(io::Error::other(format!(
-            "unexpected response to the server list request: {status:?}"
-        ))),
-    }
+    let status_line = match http::parse_response(answer.as_bytes()) {
+        Some(response) if response.status == Some(200) => {
+            return Ok(String::from_utf8_lossy(response.body).into_owned());
+        }
+        Some(response) => String::from_utf8_lossy(response.status_line),
+        None => "".into(),
+    };
+    Err(io::Error::other(format!(
+        "unexpected response to the server list request: {status_line:?}"
+    )))
 }
 
 #[cfg_attr(

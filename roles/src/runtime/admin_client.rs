@@ -1,5 +1,7 @@
 //! The HTTP client that all commands share: one blocking request per connection, without a runtime.
 
+mod error;
+mod escape;
 mod response;
 
 use std::io::{self, Read, Write};
@@ -9,9 +11,10 @@ use std::time::Duration;
 use rollcall_io::tls::Trust;
 use serde::de::DeserializeOwned;
 
-use crate::cli::status::StatusError;
 use crate::config::{Config, MaskedString};
 
+pub use error::Error;
+pub(crate) use escape::printable;
 pub(crate) use response::Response;
 
 /// How long the node may take: it asks the others, and those have three seconds.
@@ -52,7 +55,7 @@ impl Door {
     }
 
     /// The body of the response to a request whose body is JSON or empty. A refusal is an error.
-    pub(crate) fn ask(&self, method: &str, path: &str, body: &str) -> Result<String, StatusError> {
+    pub(crate) fn ask(&self, method: &str, path: &str, body: &str) -> Result<String, Error> {
         self.reply(method, path, body)?.accept(self, path)
     }
 
@@ -62,27 +65,22 @@ impl Door {
         method: &str,
         path: &str,
         body: &str,
-    ) -> Result<T, StatusError> {
+    ) -> Result<T, Error> {
         self.parse(&self.ask(method, path, body)?)
     }
 
     /// Parses an accepted body. Another shape means that the peer is not a compatible node.
-    pub(crate) fn parse<T: DeserializeOwned>(&self, body: &str) -> Result<T, StatusError> {
+    pub(crate) fn parse<T: DeserializeOwned>(&self, body: &str) -> Result<T, Error> {
         serde_json::from_str(body).map_err(|error| self.unexpected(&error.to_string()))
     }
 
     /// The error for an accepted response that no node sends.
-    pub(crate) fn unexpected(&self, why: &str) -> StatusError {
-        StatusError::NotANode(self.at.clone(), response::quoted(why))
+    pub(crate) fn unexpected(&self, why: &str) -> Error {
+        Error::NotANode(self.at.clone(), escape::quoted(why))
     }
 
     /// The whole response, for a caller that expects a status other than 200.
-    pub(crate) fn reply(
-        &self,
-        method: &str,
-        path: &str,
-        body: &str,
-    ) -> Result<Response, StatusError> {
+    pub(crate) fn reply(&self, method: &str, path: &str, body: &str) -> Result<Response, Error> {
         let plain = self.at.strip_prefix("http://").unwrap_or(&self.at);
         let at = plain.strip_prefix(HTTPS).unwrap_or(plain);
         let at = at.trim_end_matches('/');
@@ -107,7 +105,7 @@ impl Door {
             return self.exchange(stream, &request);
         }
         let Some(trust) = &self.trust else {
-            return Err(StatusError::Refused(format!(
+            return Err(Error::Refused(format!(
                 "{}: no certificate authority to verify the node: set [tls] authority in the file given with --config",
                 self.at
             )));
@@ -118,18 +116,14 @@ impl Door {
         self.exchange(stream.map_err(|error| self.unreached(error))?, &request)
     }
 
-    fn exchange(
-        &self,
-        mut stream: impl Read + Write,
-        request: &str,
-    ) -> Result<Response, StatusError> {
+    fn exchange(&self, mut stream: impl Read + Write, request: &str) -> Result<Response, Error> {
         let sent = stream.write_all(request.as_bytes());
         sent.map_err(|error| self.unreached(response::name_timeout(error)))?;
         Response::read(&self.at, stream)
     }
 
-    fn unreached(&self, error: io::Error) -> StatusError {
-        StatusError::Unreached(self.at.clone(), error)
+    fn unreached(&self, error: io::Error) -> Error {
+        Error::Unreached(self.at.clone(), error)
     }
 }
 

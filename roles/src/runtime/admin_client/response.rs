@@ -5,17 +5,16 @@
 use std::io::{self, ErrorKind, Read};
 
 use rollcall_core::limits;
+use rollcall_core::protocol::http;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::Door;
-use crate::cli::status::StatusError;
-use crate::cli::table::printable;
+use super::error::Error;
+use super::escape::quoted;
 
 /// The longest response that is read: room for all values that operators may set.
 const RESPONSE_BYTES_MAX: usize = 4 * limits::PROVIDED_BYTES_MAX;
-/// How much of a peer's text an error quotes.
-const QUOTED_CHARS_MAX: usize = 500;
 /// Where a command takes its credentials from.
 const TOKEN_VARIABLE: &str = "ROLLCALL__ADMIN__TOKEN";
 
@@ -36,42 +35,39 @@ struct Verdict {
 
 impl Response {
     /// Reads until the peer at `at` closes the connection.
-    pub(super) fn read(at: &str, stream: impl Read) -> Result<Self, StatusError> {
+    pub(super) fn read(at: &str, stream: impl Read) -> Result<Self, Error> {
         let mut bytes = Vec::new();
         let mut stream = stream.take(RESPONSE_BYTES_MAX as u64 + 1);
         let failure = stream.read_to_end(&mut bytes).err();
         if bytes.is_empty() {
             let closed = || io::Error::other("connection closed without a response");
             let error = failure.map_or_else(closed, name_timeout);
-            return Err(StatusError::Unreached(at.to_owned(), error));
+            return Err(Error::Unreached(at.to_owned(), error));
         }
         if bytes.len() > RESPONSE_BYTES_MAX {
             let why = format!("the response is larger than {RESPONSE_BYTES_MAX} bytes");
-            return Err(StatusError::NotANode(at.to_owned(), why));
+            return Err(Error::NotANode(at.to_owned(), why));
         }
         Self::parse(at, &bytes, failure.is_none())
     }
 
-    fn parse(at: &str, bytes: &[u8], is_closed_cleanly: bool) -> Result<Self, StatusError> {
-        let not_a_node = |why: &str| StatusError::NotANode(at.to_owned(), why.to_owned());
+    fn parse(at: &str, bytes: &[u8], is_closed_cleanly: bool) -> Result<Self, Error> {
+        let not_a_node = |why: &str| Error::NotANode(at.to_owned(), why.to_owned());
         let incomplete = || {
             let why = format!("{at}: incomplete response; retry, or check the node's log");
-            StatusError::Unavailable(why)
+            Error::Unavailable(why)
         };
         if !bytes.starts_with(b"HTTP/") {
             return Err(not_a_node("the response is not HTTP"));
         }
-        let end = bytes.windows(4).position(|it| it == b"\r\n\r\n");
-        let (head, body) = bytes.split_at(end.ok_or_else(incomplete)? + 4);
-        let head = String::from_utf8_lossy(head);
-        let status = head.split_whitespace().nth(1);
-        let status = status.and_then(|it| it.parse().ok());
+        let response = http::parse_response(bytes).ok_or_else(incomplete)?;
+        let status = response.status;
         let status = status.ok_or_else(|| not_a_node("the response has no HTTP status"))?;
-        let body = match content_length(&head) {
+        let body = match response.content_length {
             _ if status == 304 => Some(&[][..]),
             // A node that refuses a request without reading its body may reset the connection after a complete response.
-            Some(length) => body.get(..length),
-            None => is_closed_cleanly.then_some(body),
+            Some(length) => response.body.get(..length),
+            None => is_closed_cleanly.then_some(response.body),
         };
         let body = String::from_utf8(body.ok_or_else(incomplete)?.to_vec());
         let body = match body {
@@ -83,10 +79,11 @@ impl Response {
     }
 
     /// The body, if the node carried out the request for `path`. Otherwise an error that says what to do.
-    pub(crate) fn accept(self, door: &Door, path: &str) -> Result<String, StatusError> {
-        let verdict = match self.body.trim_start().starts_with('{') {
-            true => serde_json::from_str(&self.body).unwrap_or_default(),
-            false => Verdict::default(),
+    pub(crate) fn accept(self, door: &Door, path: &str) -> Result<String, Error> {
+        let verdict = if self.body.trim_start().starts_with('{') {
+            serde_json::from_str(&self.body).unwrap_or_default()
+        } else {
+            Verdict::default()
         };
         let Verdict { success, message } = verdict;
         if self.status == 200 && success.is_none_or(|it| it == true) {
@@ -99,7 +96,7 @@ impl Response {
 }
 
 /// The error for a refused request. `message` is the node's own explanation.
-fn refusal(door: &Door, path: &str, status: u16, message: Option<String>) -> StatusError {
+fn refusal(door: &Door, path: &str, status: u16, message: Option<String>) -> Error {
     let at = &door.at;
     let detail = match &message {
         Some(message) => format!("HTTP {status}: {message}"),
@@ -107,11 +104,12 @@ fn refusal(door: &Door, path: &str, status: u16, message: Option<String>) -> Sta
     };
     let credentials =
         format!("set {TOKEN_VARIABLE} to the admin token, or to NAME:SECRET of an access key");
-    let port = match path.starts_with("/api/") {
-        true => "an admin HTTP port of a node, such as 9615",
-        false => "the session HTTP port of a node, 9603 by default",
+    let port = if path.starts_with("/api/") {
+        "an admin HTTP port of a node, such as 9615"
+    } else {
+        "the session HTTP port of a node, 9603 by default"
     };
-    StatusError::Refused(match (status, door.token.is_some(), message) {
+    Error::Refused(match (status, door.token.is_some(), message) {
         (200 | 400, _, Some(message)) => message,
         (300..=399, ..) => {
             format!("{at}: redirects are not followed ({detail}); use --http to name {port}")
@@ -129,23 +127,11 @@ fn refusal(door: &Door, path: &str, status: u16, message: Option<String>) -> Sta
         }
         (503, ..) => {
             let why = format!("{at} is unavailable ({detail}); retry, or use another node");
-            return StatusError::Unavailable(why);
+            return Error::Unavailable(why);
         }
         (500.., ..) => format!("{at} failed the request ({detail}); check the node's log"),
         _ => format!("{at} refused the request ({detail}); check the node's log"),
     })
-}
-
-/// A peer's text as part of a one-line error.
-pub(super) fn quoted(text: &str) -> String {
-    let text: String = text.chars().take(QUOTED_CHARS_MAX).collect();
-    printable(&text)
-}
-
-fn content_length(head: &str) -> Option<usize> {
-    let mut headers = head.lines().filter_map(|line| line.split_once(':'));
-    let (_, value) = headers.find(|(name, _)| name.eq_ignore_ascii_case("content-length"))?;
-    value.trim().parse().ok()
 }
 
 /// A socket reports its timeout as "resource temporarily unavailable", which would mislead.

@@ -1,0 +1,36 @@
+//! The error of a request to a node. Its text is what a command prints, so it says what to do next.
+
+use std::io;
+
+/// Why a request to a node failed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// No response came from this address.
+    #[error(
+        "cannot reach {0}: {1}; check that the node is running and that --http names its HTTP port"
+    )]
+    Unreached(String, io::Error),
+    /// The peer at this address is not a node, or runs an incompatible version.
+    #[error(
+        "unexpected response from {0} ({1}); check that --http names an HTTP port of a Rollcall node of this version"
+    )]
+    NotANode(String, String),
+    /// The node is temporarily unable to serve the request, or its response was cut short.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The node refused the request.
+    #[error("{0}")]
+    Refused(String),
+}
+
+impl Error {
+    /// Whether this is how a node fails while it restarts. Long-running commands retry such a request.
+    pub(crate) fn is_transient(&self) -> bool {
+        matches!(self, Self::Unreached(..) | Self::Unavailable(_))
+    }
+
+    /// The same failure, with what it means for a command of several steps.
+    pub(crate) fn with_consequence(&self, consequence: &str) -> Self {
+        Self::Refused(format!("{self}\n{consequence}"))
+    }
+}
