@@ -16,7 +16,8 @@ use std::thread;
 
 use rollcall_core::model::names::CoreId;
 
-pub use bell::{Bell, Ringer};
+pub use crate::wake_handle::Ringer;
+pub use bell::Bell;
 pub use cpus::{Cpus, available_cpus};
 pub use mailbox::Mailbox;
 
@@ -42,18 +43,22 @@ pub struct Seat {
 }
 
 /// Why an executor did not start.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The kernel gave no descriptor.
+    #[error("cannot create a wake-up descriptor: {0}; raise the limit of open files")]
     Descriptor(io::Error),
     /// No CPU is known to be usable.
+    #[error("no usable CPU: check the CPU affinity of this process")]
     NoCpu,
     /// More cores than can be numbered.
+    #[error("{cores} cores: at most {max} are possible", max = u16::MAX)]
     TooManyCores {
         /// How many were asked for.
         cores: usize,
     },
     /// The runtime refused.
+    #[error("executor {name} did not start: {reason}")]
     Runtime {
         /// Name of the executor.
         name: String,
@@ -61,24 +66,6 @@ pub enum StartError {
         reason: String,
     },
 }
-
-impl fmt::Display for StartError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Descriptor(error) => write!(
-                f,
-                "cannot create a wake-up descriptor: {error}; raise the limit of open files"
-            ),
-            Self::NoCpu => write!(f, "no usable CPU: check the CPU affinity of this process"),
-            Self::TooManyCores { cores } => {
-                write!(f, "{cores} cores: at most {} are possible", u16::MAX)
-            }
-            Self::Runtime { name, reason } => write!(f, "executor {name} did not start: {reason}"),
-        }
-    }
-}
-
-impl std::error::Error for StartError {}
 
 /// Seats for `cores` data cores on `cpus`; more cores than CPUs share them in turn. Without a number: as many as the CPUs carry.
 pub fn plan_cores(cores: Option<usize>, cpus: &Cpus) -> Result<Vec<Seat>, StartError> {

@@ -102,7 +102,8 @@ impl<S: Service> Server<S> {
     pub fn new(
         core: CoreId,
         listeners: Vec<TcpListener>,
-        (kind, settings): (TransportKind, Settings),
+        kind: TransportKind,
+        settings: Settings,
         ringer: &Ringer,
         admission: Arc<Admission>,
         service: Rc<S>,

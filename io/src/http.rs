@@ -333,8 +333,10 @@ async fn accept_all<S: Service>(
             continue;
         };
         spawn(connection::serve(
-            (stream, tls.clone()),
-            (place, progress),
+            stream,
+            tls.clone(),
+            place,
+            progress,
             origin,
             Rc::clone(&service),
         ));
@@ -352,7 +354,7 @@ async fn take_in_all<S: Service>(passage: Passage, shared: Rc<Shared>, service: 
             match shared.places.take(moving.peer(), &progress) {
                 Some(place) => {
                     let service = Rc::clone(&service);
-                    spawn(connection::resume(moving, (place, progress), service));
+                    spawn(connection::resume(moving, place, progress, service));
                 }
                 None => moving.refuse(REFUSAL),
             }

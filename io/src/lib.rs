@@ -37,4 +37,5 @@ pub mod signal;
 mod stream;
 mod sys;
 pub mod tls;
+mod wake_handle;
 mod wire;

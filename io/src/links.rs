@@ -5,7 +5,6 @@
 //! the door, socket and all, so that what is said needs no other executor. Who dials asks; the other side may ask over the same link
 //! too, and does where it has none of its own.
 
-mod complaints;
 mod dial;
 mod door;
 mod inbox;

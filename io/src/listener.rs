@@ -3,7 +3,6 @@
 //! SO_REUSEPORT, which spreads connections over the cores, would also let a second process share the port without a word. So a probe
 //! without it comes first, and while a port is probed and bound a lock keeps out a process that starts at the same moment.
 
-use std::fmt;
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::os::fd::AsFd;
@@ -49,24 +48,34 @@ pub struct Listening {
 }
 
 /// Why a port cannot be listened on.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum ListenError {
     /// Another socket listens there.
+    #[error(
+        "{address} is in use: stop the process that listens there (ss -ltnp), or configure another port"
+    )]
     InUse {
         /// Where.
         address: SocketAddr,
     },
     /// The address is not one of this host's.
+    #[error(
+        "{address} is not an address of this host: configure one that is, or 0.0.0.0 or [::] for all"
+    )]
     NotOurs {
         /// Which one.
         address: SocketAddr,
     },
     /// Ports this low need a privilege.
+    #[error(
+        "{address} needs a privilege: configure a port from 1024 on, or grant CAP_NET_BIND_SERVICE"
+    )]
     NotAllowed {
         /// Where.
         address: SocketAddr,
     },
     /// Anything else the kernel says.
+    #[error("cannot listen on {address}: {error}")]
     Kernel {
         /// Where.
         address: SocketAddr,
@@ -74,36 +83,6 @@ pub enum ListenError {
         error: io::Error,
     },
 }
-
-impl fmt::Display for ListenError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::InUse { address } => {
-                write!(
-                    f,
-                    "{address} is in use: stop the process that listens there (ss -ltnp), or configure another port"
-                )
-            }
-            Self::NotOurs { address } => {
-                write!(
-                    f,
-                    "{address} is not an address of this host: configure one that is, or 0.0.0.0 or [::] for all"
-                )
-            }
-            Self::NotAllowed { address } => {
-                write!(
-                    f,
-                    "{address} needs a privilege: configure a port from 1024 on, or grant CAP_NET_BIND_SERVICE"
-                )
-            }
-            Self::Kernel { address, error } => {
-                write!(f, "cannot listen on {address}: {error}")
-            }
-        }
-    }
-}
-
-impl std::error::Error for ListenError {}
 
 impl ListenError {
     fn new(address: SocketAddr, error: io::Error) -> Self {

@@ -11,7 +11,7 @@ use rollcall_core::limits;
 use rollcall_core::model::names::CoreId;
 use rtrb::{Consumer, Producer, RingBuffer};
 
-use crate::executor::Ringer;
+use crate::wake_handle::Ringer;
 
 /// Who takes part: the data cores and the control executor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

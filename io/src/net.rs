@@ -34,12 +34,11 @@ use rollcall_core::stats::Stats;
 
 pub use admission::{Admission, AppPlace, Most, Place, Refusal, Whose};
 pub use outgoing::Outgoing;
-pub(crate) use ring::build_ring;
 pub use service::{EndedBy, Flow, FrameLen, Framing, Reason, Service};
 pub use settings::Settings;
 pub use transport::Trouble;
 
-use crate::executor::Ringer;
+use crate::wake_handle::Ringer;
 use accepting::Accepting;
 use connection::{Connection, Phase};
 use plain::PlainSockets;

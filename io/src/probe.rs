@@ -1,6 +1,5 @@
 //! Selects the runtime and the network transport of a process, by trying what the host allows.
 
-use std::fmt;
 use std::fs;
 use std::io;
 use std::sync::OnceLock;
@@ -8,8 +7,9 @@ use std::sync::OnceLock;
 use io_uring::{IoUring, Probe, opcode};
 
 use crate::locked_memory::{self, Fit, RingSizes, Shortage};
-use crate::net::{TransportKind, build_ring};
+use crate::net::TransportKind;
 use crate::runtime::Runtime;
+use crate::sys::build_ring;
 
 static SELECTED: OnceLock<Runtime> = OnceLock::new();
 
@@ -44,18 +44,30 @@ pub struct Selection {
 }
 
 /// Why io_uring cannot be used. The message says how to get it.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum HostError {
     /// The system call is missing: the kernel was built without it, or a sandbox hides it.
+    #[error(
+        "io_uring is not available: use a kernel built with CONFIG_IO_URING, outside a sandbox (such as gVisor) or seccomp \
+         profile that hides it"
+    )]
     NoIoUring,
     /// io_uring is disabled or forbidden.
+    #[error("{}", explain_forbidden(*.disabled))]
     IoUringForbidden {
         /// Value of the sysctl `kernel.io_uring_disabled`, if there is one.
         disabled: Option<u32>,
     },
     /// The kernel's io_uring lacks operations that glommio needs.
+    #[error(
+        "this kernel's io_uring is too old: use Linux 5.8 or later, or 6.1 or later for full speed"
+    )]
     KernelTooOld,
     /// The smallest rings do not fit into the locked memory that is free.
+    #[error("io_uring needs {} KiB of free locked memory, and all processes of this user share a limit of {} KiB: raise it \
+         (ulimit -l, LimitMEMLOCK= in the systemd unit) or use fewer cores",
+        .needed_bytes >> 10,
+        .limit_bytes >> 10)]
     TooLittleLockedMemory {
         /// The limit, which all processes of the user share.
         limit_bytes: u64,
@@ -63,45 +75,17 @@ pub enum HostError {
         needed_bytes: u64,
     },
     /// io_uring fails in another way.
+    #[error("io_uring cannot be used: {0}")]
     IoUringFails(io::Error),
 }
 
-impl fmt::Display for HostError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoIoUring => f.write_str(
-                "io_uring is not available: use a kernel built with CONFIG_IO_URING, outside a sandbox (such as gVisor) or seccomp \
-                 profile that hides it",
-            ),
-            Self::IoUringForbidden {
-                disabled: Some(value @ 1..),
-            } => write!(
-                f,
-                "io_uring is disabled: the sysctl kernel.io_uring_disabled is {value}; set it to 0"
-            ),
-            Self::IoUringForbidden { .. } => f.write_str(
-                "io_uring is forbidden, most likely by the container's seccomp profile: allow io_uring_setup, io_uring_enter and \
-                 io_uring_register (docker: --security-opt seccomp=<profile>)",
-            ),
-            Self::KernelTooOld => f.write_str(
-                "this kernel's io_uring is too old: use Linux 5.8 or later, or 6.1 or later for full speed",
-            ),
-            Self::TooLittleLockedMemory {
-                limit_bytes,
-                needed_bytes,
-            } => write!(
-                f,
-                "io_uring needs {} KiB of free locked memory, and all processes of this user share a limit of {} KiB: raise it \
-                 (ulimit -l, LimitMEMLOCK= in the systemd unit) or use fewer cores",
-                needed_bytes >> 10,
-                limit_bytes >> 10
-            ),
-            Self::IoUringFails(error) => write!(f, "io_uring cannot be used: {error}"),
-        }
+fn explain_forbidden(disabled: Option<u32>) -> String {
+    match disabled {
+        Some(value @ 1..) => format!("io_uring is disabled: the sysctl kernel.io_uring_disabled is {value}; set it to 0"),
+        _ => "io_uring is forbidden, most likely by the container's seccomp profile: allow io_uring_setup, io_uring_enter and \
+              io_uring_register (docker: --security-opt seccomp=<profile>)".to_owned(),
     }
 }
-
-impl std::error::Error for HostError {}
 
 impl From<Shortage> for HostError {
     fn from(shortage: Shortage) -> Self {

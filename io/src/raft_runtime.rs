@@ -2,7 +2,6 @@
 //!
 //! Channels, instants and random numbers are the ones that openraft brings along: they need no runtime of their own.
 
-use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -23,14 +22,9 @@ pub use ExecutorRuntime as GlommioRuntime;
 pub struct JoinHandle<T>(runtime::JoinHandle<T>);
 
 /// The task was ended together with its executor.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the executor of the task has ended")]
 pub struct Cancelled;
-
-impl fmt::Display for Cancelled {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the executor of the task has ended")
-    }
-}
 
 impl<T> Future for JoinHandle<T> {
     type Output = Result<T, Cancelled>;
@@ -67,14 +61,9 @@ impl<F, S> Timeout<F, S> {
 }
 
 /// The future was not ready in time.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("not ready in time")]
 pub struct Elapsed;
-
-impl fmt::Display for Elapsed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("not ready in time")
-    }
-}
 
 impl<F: Future, S: Future<Output = ()> + Unpin> Future for Timeout<F, S> {
     type Output = Result<F::Output, Elapsed>;

@@ -1,45 +1,93 @@
-//! Log lines that strangers can cause: one now and then, with how many were left unsaid.
+//! Rate limits for log lines that clients and unauthenticated peers can cause.
+//!
+//! A line that is allowed carries the number of lines suppressed before it, so a flood stays visible
+//! without filling the log.
 
 use std::cell::Cell;
-use std::time::{Duration, Instant};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
-/// Lets a few lines through in so much time.
+use rollcall_core::limits;
+use rollcall_core::machine::Instant;
+
+use crate::clock::Clock;
+
+/// Allows a fixed number of log lines per interval.
 #[derive(Debug)]
 pub struct Seldom {
-    lines: u32,
-    every: Duration,
-    /// When the lines were last counted anew, and how many passed since.
-    since: Cell<Option<Instant>>,
-    said: Cell<u32>,
-    unsaid: Cell<u64>,
+    lines_max: u32,
+    interval: Duration,
+    /// The time of the first line of the current interval.
+    started_at: Cell<Option<Instant>>,
+    logged: Cell<u32>,
+    suppressed: Cell<u64>,
 }
 
 impl Seldom {
-    /// So many `lines` pass in each `every`.
-    pub fn new(lines: u32, every: Duration) -> Self {
+    /// Allows `lines_max` lines in each `interval`.
+    pub fn new(lines_max: u32, interval: Duration) -> Self {
         Self {
-            lines,
-            every,
-            since: Cell::new(None),
-            said: Cell::new(0),
-            unsaid: Cell::new(0),
+            lines_max,
+            interval,
+            started_at: Cell::new(None),
+            logged: Cell::new(0),
+            suppressed: Cell::new(0),
         }
     }
 
-    /// Whether a line may be said now; if so, how many were not since the last that was.
+    /// Counts a line. If it may be logged, returns how many were suppressed since the last logged one.
     pub fn pass(&self) -> Option<u64> {
-        let now = Instant::now();
-        let is_early = |since: Instant| now.duration_since(since) < self.every;
-        if !self.since.get().is_some_and(is_early) {
-            self.since.set(Some(now));
-            self.said.set(0);
+        self.allow_at(Clock::monotonic())
+    }
+
+    /// The same, for a caller that has already read the clock.
+    pub(crate) fn allow_at(&self, now: Instant) -> Option<u64> {
+        if !self.is_in_interval(now) {
+            self.started_at.set(Some(now));
+            self.logged.set(0);
         }
-        if self.said.get() >= self.lines {
-            self.unsaid.set(self.unsaid.get() + 1);
+        if self.logged.get() >= self.lines_max {
+            self.suppressed.update(|count| count + 1);
             return None;
         }
-        self.said.set(self.said.get() + 1);
-        Some(self.unsaid.take())
+        self.logged.update(|count| count + 1);
+        Some(self.suppressed.take())
+    }
+
+    fn is_in_interval(&self, now: Instant) -> bool {
+        let started_at = self.started_at.get();
+        started_at.is_some_and(|at| now.since(at) < self.interval)
+    }
+}
+
+/// Allows one log line per key and [`limits::COMPLAINTS_TOLD_APART`], for at most
+/// [`limits::COMPLAINTS_MAX`] keys at a time.
+#[derive(Debug)]
+pub struct KeyedLogLimiter<K>(BTreeMap<K, Seldom>);
+
+impl<K> Default for KeyedLogLimiter<K> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<K: Ord> KeyedLogLimiter<K> {
+    /// Counts a line. If it may be logged, returns how many with this key were suppressed before it.
+    pub fn allow(&mut self, now: Instant, key: K) -> Option<u64> {
+        if self.0.len() >= limits::COMPLAINTS_MAX && !self.0.contains_key(&key) {
+            self.0.retain(|_, limiter| limiter.is_in_interval(now));
+            // This many keys at once are a flood, which the metrics count.
+            if self.0.len() >= limits::COMPLAINTS_MAX {
+                return None;
+            }
+        }
+        let new = || Seldom::new(1, limits::COMPLAINTS_TOLD_APART);
+        self.0.entry(key).or_insert_with(new).allow_at(now)
+    }
+
+    /// The tracked keys in ascending order, starting at `first`.
+    pub fn keys_from(&self, first: K) -> impl Iterator<Item = &K> {
+        self.0.range(first..).map(|(key, _)| key)
     }
 }
 
@@ -55,7 +103,22 @@ mod tests {
         let passed = [(); 5].map(|()| rare.pass());
 
         assert_eq!(passed, [Some(0), Some(0), None, None, None]);
-        assert_eq!(rare.unsaid.get(), 3);
+        assert_eq!(rare.suppressed.get(), 3);
         assert_eq!([often.pass(), often.pass()], [Some(0), Some(0)]);
+    }
+
+    #[test]
+    fn each_key_has_one_line_per_interval_and_a_flood_of_keys_has_none() {
+        let start = Instant(1_000_000_000);
+        let later = start + limits::COMPLAINTS_TOLD_APART;
+        let mut limiter = KeyedLogLimiter::default();
+
+        let first = [0, 0, 1].map(|key| limiter.allow(start, key));
+        let again = limiter.allow(later, 0);
+        let flood = (2..5_000).filter_map(|key| limiter.allow(later, key));
+
+        assert_eq!(first, [Some(0), None, Some(0)]);
+        assert_eq!(again, Some(1));
+        assert_eq!(flood.count(), limits::COMPLAINTS_MAX - 1);
     }
 }

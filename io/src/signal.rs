@@ -9,7 +9,7 @@ use signal_hook::SigId;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::low_level::{register, unregister};
 
-use crate::executor::Ringer;
+use crate::wake_handle::Ringer;
 
 /// What a signal asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

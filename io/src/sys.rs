@@ -13,6 +13,8 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 use std::ptr::NonNull;
 use std::time::Duration;
 
+use io_uring::IoUring;
+
 fn check(result: libc::c_int) -> io::Result<libc::c_int> {
     if result < 0 {
         Err(io::Error::last_os_error())
@@ -355,4 +357,17 @@ pub(crate) fn allowed_cpus() -> io::Result<Vec<usize>> {
     Ok((0..most)
         .filter(|&cpu| unsafe { libc::CPU_ISSET(cpu, &set) })
         .collect())
+}
+
+/// Creates an io_uring with the flags that the ring transport needs. Fails on kernels before 6.1.
+pub(crate) fn build_ring(submissions: u32, completions: u32) -> io::Result<IoUring> {
+    // DEFER_TASKRUN is omitted on purpose: with it, a core that sleeps in another ring is woken only
+    // after an RCU grace period, 5 ms later.
+    IoUring::builder()
+        .setup_single_issuer()
+        .setup_coop_taskrun()
+        .setup_taskrun_flag()
+        .setup_submit_all()
+        .setup_cqsize(completions)
+        .build(submissions)
 }

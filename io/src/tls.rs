@@ -55,19 +55,12 @@ pub struct ClientFiles {
 }
 
 /// What a file lacks.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{file}: {why}")]
 pub struct Unusable {
     file: PathBuf,
     why: String,
 }
-
-impl fmt::Display for Unusable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.file.display(), self.why)
-    }
-}
-
-impl std::error::Error for Unusable {}
 
 /// What a node proves itself with and whom it lets in, as its files said when they were last read.
 #[derive(Debug)]
@@ -158,7 +151,7 @@ impl Current {
             None => WebPkiClientVerifier::no_client_auth(),
         };
         let nodes = files.nodes.as_deref();
-        let between = nodes.map(|authority| BothSides::read(authority, (&chain, &key)));
+        let between = nodes.map(|authority| BothSides::read(authority, &chain, &key));
         let between = between.transpose()?;
         let builder = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&version::TLS13, &version::TLS12])
@@ -201,9 +194,10 @@ fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Unusable> {
     let found = CertificateDer::pem_file_iter(file).map_err(|error| unusable(file, error))?;
     let found: Result<Vec<_>, _> = found.collect();
     let found = found.map_err(|error| unusable(file, error))?;
-    match found.is_empty() {
-        true => Err(unusable(file, "holds no certificate")),
-        false => Ok(found),
+    if found.is_empty() {
+        Err(unusable(file, "holds no certificate"))
+    } else {
+        Ok(found)
     }
 }
 
@@ -236,9 +230,10 @@ fn verifier(
         .only_check_end_entity_revocation()
         // An authority that has revoked nobody needs no list.
         .allow_unknown_revocation_status();
-    let builder = match lets_strangers_in {
-        true => builder.allow_unauthenticated(),
-        false => builder,
+    let builder = if lets_strangers_in {
+        builder.allow_unauthenticated()
+    } else {
+        builder
     };
     builder.build().map_err(|error| unusable(file, error))
 }

@@ -82,8 +82,8 @@ impl Wire {
         let names = Names::of(self.tls.borrow().as_ref()?);
         let Identity { name, cluster, .. } = node;
         (!names.have(name, cluster)).then(|| TlsFault::Another {
-            is_for: names.to_string().into(),
-            says: format!("{name}.{cluster}").into(),
+            subject: names.to_string().into(),
+            claimed: format!("{name}.{cluster}").into(),
         })
     }
 

@@ -199,9 +199,10 @@ pub(super) fn tell_where_to(socket: &UdpSocket) -> io::Result<()> {
     if !address.ip().is_unspecified() {
         return Ok(());
     }
-    let (level, option) = match address.is_ipv4() {
-        true => (libc::IPPROTO_IP, libc::IP_PKTINFO),
-        false => (libc::IPPROTO_IPV6, libc::IPV6_RECVPKTINFO),
+    let (level, option) = if address.is_ipv4() {
+        (libc::IPPROTO_IP, libc::IP_PKTINFO)
+    } else {
+        (libc::IPPROTO_IPV6, libc::IPV6_RECVPKTINFO)
     };
     let on: libc::c_int = 1;
     let bytes = size_of_val(&on) as libc::socklen_t;

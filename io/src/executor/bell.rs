@@ -4,12 +4,9 @@
 //! sleep says so first and looks for work then.
 
 use std::cell::Cell;
-use std::fs::File;
-use std::io::{self, Write};
-use std::os::fd::{AsFd, BorrowedFd};
+use std::io;
 use std::rc::Rc;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering, fence};
+use std::sync::atomic::{Ordering, fence};
 use std::time::Duration;
 
 use rollcall_core::limits;
@@ -18,7 +15,8 @@ use rollcall_core::machine::Instant;
 use super::dozing::Dozing;
 use super::rt;
 use crate::runtime::{Readable, Runtime};
-use crate::sys::{self, TimerFd};
+use crate::sys::TimerFd;
+use crate::wake_handle::Ringer;
 
 /// While a core works, its runtime gets to see the kernel at least so often.
 const RUNTIME_VISIT_INTERVAL: Duration = Duration::from_millis(2);
@@ -27,46 +25,6 @@ const PULSE_BUSY: Duration = Duration::from_millis(100);
 /// ... and when it does not, where each wake-up costs about 0.1 ms of CPU.
 const PULSE_IDLE: Duration = Duration::from_secs(1);
 const _: () = assert!(2 * PULSE_IDLE.as_millis() <= limits::STOOD_STILL_MIN.as_millis());
-
-/// Wakes one core, from anywhere.
-#[derive(Clone, Debug)]
-pub struct Ringer(Arc<Ringing>);
-
-#[derive(Debug)]
-struct Ringing {
-    eventfd: File,
-    sleeps: AtomicBool,
-}
-
-impl Ringer {
-    /// A bell's ringing end. The bell itself is made on the core's own thread.
-    pub fn new() -> io::Result<Self> {
-        let eventfd = sys::eventfd()?;
-        Ok(Self(Arc::new(Ringing {
-            eventfd,
-            sleeps: AtomicBool::new(false),
-        })))
-    }
-
-    /// Wakes the core if it sleeps. What it shall find must have been made visible before.
-    pub fn ring_if_asleep(&self) {
-        fence(Ordering::SeqCst);
-        if self.0.sleeps.load(Ordering::Relaxed) && self.0.sleeps.swap(false, Ordering::SeqCst) {
-            self.ring();
-        }
-    }
-
-    /// Wakes the core, or makes its next sleep end at once. May be called from a signal handler.
-    pub fn ring(&self) {
-        // It fails only when the counter is full, and then the core will wake.
-        let _ = (&self.0.eventfd).write(&1_u64.to_ne_bytes());
-    }
-
-    /// What a ring writes to.
-    pub(crate) fn descriptor(&self) -> BorrowedFd<'_> {
-        self.0.eventfd.as_fd()
-    }
-}
 
 /// The sleeping end: belongs to the one task of an executor that works in turns.
 pub struct Bell {
@@ -89,7 +47,7 @@ impl Bell {
         rt::spawn_unnoticed(pulse(timer, fired, Rc::clone(&turns), ringer.clone()));
         Ok(Self {
             ringer: ringer.clone(),
-            rung: Readable::new(ringer.0.eventfd.try_clone()?)?,
+            rung: Readable::new(ringer.descriptor().try_clone_to_owned()?.into())?,
             dozing: match Runtime::current() {
                 Runtime::IoUring(_) => Some(Dozing::new(ringer)?),
                 Runtime::Epoll => None,
@@ -134,14 +92,14 @@ impl Bell {
     /// May return without work: look for it.
     pub async fn wait(&mut self, is_quiet: impl FnOnce() -> bool) {
         self.turns.update(|turns| turns + 1);
-        self.ringer.0.sleeps.store(true, Ordering::SeqCst);
+        self.ringer.set_asleep(true);
         fence(Ordering::SeqCst);
         if !is_quiet() {
             rt::yield_now().await;
         } else if !self.doze().await {
             self.rest().await;
         }
-        self.ringer.0.sleeps.store(false, Ordering::SeqCst);
+        self.ringer.set_asleep(false);
     }
 
     /// Sleeps briefly without the runtime, where that is possible. False if the bell was not rung.

@@ -1,15 +1,15 @@
 //! Why a disk did not do what it was asked for.
 
-use std::fmt;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
 /// An operation that failed: what kind of trouble, and in words which file, which operation and what the kernel said.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
 pub struct DiskError {
     /// What can be done about it.
     pub trouble: Trouble,
-    said: String,
+    message: String,
 }
 
 /// What ails a disk.
@@ -35,15 +35,7 @@ impl DiskError {
         };
         Self {
             trouble,
-            said: format!("{doing} {}: {error}", path.display()),
+            message: format!("{doing} {}: {error}", path.display()),
         }
     }
 }
-
-impl fmt::Display for DiskError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.said)
-    }
-}
-
-impl std::error::Error for DiskError {}

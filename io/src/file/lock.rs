@@ -1,6 +1,5 @@
 //! A data directory belongs to one process at a time.
 
-use std::fmt;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -27,9 +26,10 @@ pub struct DataDirectory {
 }
 
 /// Why a data directory cannot be used.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum LockError {
     /// Another process uses it.
+    #[error("data directory {path} is in use by {}; stop it or choose another --data-dir", lock_holder(*.pid))]
     InUse {
         /// The directory.
         path: PathBuf,
@@ -37,6 +37,9 @@ pub enum LockError {
         pid: Option<u32>,
     },
     /// The file system says no.
+    #[error(
+        "data directory {path} cannot be used: {reason}; make it writable for this user or choose another --data-dir"
+    )]
     Unusable {
         /// The directory.
         path: PathBuf,
@@ -45,27 +48,12 @@ pub enum LockError {
     },
 }
 
-impl fmt::Display for LockError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::InUse { path, pid } => {
-                write!(f, "data directory {} is in use by ", path.display())?;
-                match pid {
-                    Some(pid) => write!(f, "process {pid}")?,
-                    None => f.write_str("another process")?,
-                }
-                f.write_str("; stop it or choose another --data-dir")
-            }
-            Self::Unusable { path, reason } => write!(
-                f,
-                "data directory {} cannot be used: {reason}; make it writable for this user or choose another --data-dir",
-                path.display()
-            ),
-        }
-    }
+fn lock_holder(pid: Option<u32>) -> String {
+    pid.map_or_else(
+        || "another process".to_owned(),
+        |pid| format!("process {pid}"),
+    )
 }
-
-impl std::error::Error for LockError {}
 
 impl DataDirectory {
     /// Takes the directory for this process, and makes it if it is not there. Blocks up to 1.5 s while another process has it.

@@ -14,8 +14,8 @@ use std::sync::atomic::{Ordering, fence};
 use io_uring::{IoUring, opcode, squeue, types};
 
 use super::{Ended, Steps};
-use crate::net::build_ring;
 use crate::sys;
+use crate::sys::build_ring;
 
 /// One operation at a time, and room for one that could not be handed over at once.
 const ENTRIES: u32 = 2;

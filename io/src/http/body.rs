@@ -32,16 +32,9 @@ type Slot = Rc<RefCell<Option<Bytes>>>;
 type Producer = Option<Pin<Box<dyn Future<Output = Result<(), Interrupted>>>>>;
 
 /// Why a produced body ended early. The connection is cut, so that the peer cannot take the part for the whole.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct Interrupted(pub String);
-
-impl fmt::Display for Interrupted {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Interrupted {}
 
 /// Where a producer puts its pieces.
 #[derive(Debug)]
@@ -54,9 +47,12 @@ impl Sink {
             return;
         }
         // No waker is kept: the body that takes a piece polls its producer right after.
-        poll_fn(|_| match self.0.borrow().is_none() {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
+        poll_fn(|_| {
+            if self.0.borrow().is_none() {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
         })
         .await;
         *self.0.borrow_mut() = Some(piece);
@@ -120,9 +116,10 @@ fn poll_producer(
         *producer = None;
         end?;
     }
-    match producer.is_none() || slot.borrow().is_some() {
-        true => Poll::Ready(Ok(())),
-        false => Poll::Pending,
+    if producer.is_none() || slot.borrow().is_some() {
+        Poll::Ready(Ok(()))
+    } else {
+        Poll::Pending
     }
 }
 

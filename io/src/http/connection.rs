@@ -43,8 +43,10 @@ pub(super) struct Origin {
 
 /// Serves one accepted connection until it ends.
 pub(super) async fn serve<S: Service>(
-    (stream, tls): (TcpStream, Option<PortTls>),
-    (place, progress): (Place, Rc<Progress>),
+    stream: TcpStream,
+    tls: Option<PortTls>,
+    place: Place,
+    progress: Rc<Progress>,
     mut origin: Origin,
     service: Rc<S>,
 ) {
@@ -65,17 +67,20 @@ pub(super) async fn serve<S: Service>(
         origin.tls = tls;
         origin.shown = Shown::of(stream.get_ref().1.peer_certificates()).map(Arc::new);
     }
-    go_on((stream, Bytes::new()), (place, progress), origin, service).await;
+    go_on(stream, Bytes::new(), place, progress, origin, service).await;
 }
 
 /// Serves one that another server has begun to serve.
 pub(super) async fn resume<S: Service>(
     moving: Moving,
-    place: (Place, Rc<Progress>),
+    place: Place,
+    progress: Rc<Progress>,
     service: Rc<S>,
 ) {
     match moving.arrive().await {
-        Ok((stream, origin)) => go_on(stream, place, origin, service).await,
+        Ok((stream, unread, origin)) => {
+            go_on(stream, unread, place, progress, origin, service).await
+        }
         Err(error) => {
             tracing::debug!(target: "rollcall_io::http::connection", %error, "HTTP connection lost while moving to another core")
         }
@@ -84,8 +89,10 @@ pub(super) async fn resume<S: Service>(
 
 /// Serves a connection of which some bytes are read already.
 async fn go_on<S: Service>(
-    (stream, unread): (Stream, Bytes),
-    (place, progress): (Place, Rc<Progress>),
+    stream: Stream,
+    unread: Bytes,
+    place: Place,
+    progress: Rc<Progress>,
     origin: Origin,
     service: Rc<S>,
 ) {
@@ -140,9 +147,10 @@ async fn meet(stream: TcpStream, tls: &PortTls, place: &Place) -> Result<Stream,
         let came = stream.peek(&mut first).await;
         came.map_err(|error| error.to_string())?;
         if first[0] != FIRST_BYTE {
-            return match tls.is_required {
-                true => Err("the client sent plaintext where TLS is required".to_owned()),
-                false => Ok(Stream::Plain(stream)),
+            return if tls.is_required {
+                Err("the client sent plaintext where TLS is required".to_owned())
+            } else {
+                Ok(Stream::Plain(stream))
             };
         }
         let met = tls.acceptor().accept(stream).await;
@@ -158,11 +166,12 @@ async fn meet(stream: TcpStream, tls: &PortTls, place: &Place) -> Result<Stream,
             return Poll::Ready(met);
         }
         let is_late = Pin::new(&mut timer).poll(context).is_ready();
-        match is_late || place.is_leaving() || places.is_stopping() {
-            true => Poll::Ready(Err(
+        if is_late || place.is_leaving() || places.is_stopping() {
+            Poll::Ready(Err(
                 "timed out waiting for the first byte or the TLS handshake".to_owned(),
-            )),
-            false => Poll::Pending,
+            ))
+        } else {
+            Poll::Pending
         }
     })
     .await
@@ -196,7 +205,8 @@ async fn converse<S: Service>(wire: &Wire, place: &Place, origin: &Origin, servi
             request,
             origin,
             &wire.progress,
-            (place, &going),
+            place,
+            &going,
             service,
         ))
     });
@@ -312,15 +322,16 @@ async fn respond<S: Service>(
     request: hyper::Request<Incoming>,
     origin: Origin,
     progress: &Rc<Progress>,
-    ways: (&Place, &Going),
+    place: &Place,
+    going: &Going,
     service: &S,
 ) -> Result<hyper::Response<Sent>, Infallible> {
     progress.enter(Phase::Body);
-    let mut response = answer(request, origin, ways, service).await;
+    let mut response = answer(request, origin, place, going, service).await;
     let headers = response.headers_mut();
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     if response.body().is_endless() {
-        ways.1.set(Some(End::Endless(response.into())));
+        going.set(Some(End::Endless(response.into())));
         return pending().await;
     }
     Ok(response.map(|body| Sent {
@@ -338,7 +349,8 @@ async fn answer<S: Service>(
         tls,
         shown,
     }: Origin,
-    (place, going): (&Place, &Going),
+    place: &Place,
+    going: &Going,
     service: &S,
 ) -> Response {
     let (mut head, body) = request.into_parts();

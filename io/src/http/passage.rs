@@ -82,7 +82,7 @@ impl Moving {
     }
 
     /// The same connection on this executor.
-    pub(super) async fn arrive(self) -> io::Result<((Stream, Bytes), Origin)> {
+    pub(super) async fn arrive(self) -> io::Result<(Stream, Bytes, Origin)> {
         let Self {
             socket,
             keys,
@@ -98,7 +98,7 @@ impl Moving {
             }
             _ => Stream::Plain(socket),
         };
-        Ok(((stream, unread), origin))
+        Ok((stream, unread, origin))
     }
 
     /// Says so much to a client for which there is no place, as far as its socket takes it at once.

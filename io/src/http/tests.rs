@@ -170,9 +170,10 @@ impl Service for Half {
     type Known = ();
 
     fn admit(&self, head: &RequestHead, peer: SocketAddr) -> Result<Admitted<()>, Box<Response>> {
-        match head.uri.path().starts_with("/there") == (self.name == "there") {
-            true => Echo.admit(head, peer),
-            false => Ok(Admitted::There(self.other.clone())),
+        if head.uri.path().starts_with("/there") == (self.name == "there") {
+            Echo.admit(head, peer)
+        } else {
+            Ok(Admitted::There(self.other.clone()))
         }
     }
 

@@ -261,8 +261,8 @@ impl Dialling {
     /// Shakes hands with whoever is there.
     async fn meet(&self, links: &Links, way: Way) -> Result<Rc<Link>, Unreached> {
         let local = &links.0.local;
-        let meant = (self.meant.clone(), links.0.purpose);
-        let met = introduce(local, &way.wire, meant, self.is_in_clear.get());
+        let (meant, purpose) = (self.meant.clone(), links.0.purpose);
+        let met = introduce(local, &way.wire, meant, purpose, self.is_in_clear.get());
         let met = rt::within(limits::LINK_HANDSHAKE_MAX, met).await;
         let why = match met.unwrap_or(Err(Unmet::Silent)) {
             Ok((peer, unread)) => {

@@ -81,8 +81,8 @@ async fn accept_all(
             let met = hear(&local, &wire, from).await;
             let stayed = strangers.borrow_mut().leave(number);
             match met {
-                Ok(met) if met.0.hello.purpose == Purpose::RELAY => {
-                    relay::serve(&local, wire, met, from).await;
+                Ok((peer, unread)) if peer.hello.purpose == Purpose::RELAY => {
+                    relay::serve(&local, wire, peer, unread, from).await;
                 }
                 Ok((peer, unread)) => admit(&local, &wire, peer, unread, from),
                 Err(why) if stayed => turn_away(&local, &wire, from, &why),
@@ -181,7 +181,8 @@ fn admit(local: &Local, wire: &Wire, peer: Peer, unread: Vec<u8>, from: SocketAd
 pub(super) async fn introduce(
     local: &Local,
     wire: &Wire,
-    (meant, purpose): (Meant, Purpose),
+    meant: Meant,
+    purpose: Purpose,
     is_in_clear: bool,
 ) -> Result<(Peer, Vec<u8>), Unmet> {
     let mut unread = Vec::new();

@@ -2,7 +2,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
@@ -30,59 +29,38 @@ const READ_PER_TURN_BYTES: usize = 256 << 10;
 const SILENCE_MAX: Duration = limits::LINK_LOOK_EVERY.saturating_mul(3);
 
 /// Why something was not sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
     /// No link is up.
+    #[error("no link to that node is up")]
     NotConnected,
     /// As much as may waits for that peer already.
+    #[error("the send queue for that node is full")]
     Full,
     /// It is longer than a frame may be.
+    #[error("frame of {bytes} bytes: limit is {max}", max = limits::LINK_FRAME_BYTES_MAX)]
     TooLong {
         /// Its length.
         bytes: usize,
     },
 }
 
-impl fmt::Display for SendError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotConnected => f.write_str("no link to that node is up"),
-            Self::Full => f.write_str("the send queue for that node is full"),
-            Self::TooLong { bytes } => {
-                let max = limits::LINK_FRAME_BYTES_MAX;
-                write!(f, "frame of {bytes} bytes: limit is {max}")
-            }
-        }
-    }
-}
-
-impl std::error::Error for SendError {}
-
 /// Why there is no reply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AskError {
     /// It was not sent.
+    #[error("{0}")]
     Unsent(SendError),
     /// Nothing came in time. The request may have been carried out.
+    #[error("the request timed out")]
     Silent,
     /// The link ended before the reply came. The request may have been carried out.
+    #[error("the link closed before the response arrived")]
     Ended,
     /// The other side takes no such requests, or has no reply.
+    #[error("the peer cannot handle the request")]
     Unserved,
 }
-
-impl fmt::Display for AskError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unsent(error) => error.fmt(f),
-            Self::Silent => f.write_str("the request timed out"),
-            Self::Ended => f.write_str("the link closed before the response arrived"),
-            Self::Unserved => f.write_str("the peer cannot handle the request"),
-        }
-    }
-}
-
-impl std::error::Error for AskError {}
 
 impl From<SendError> for AskError {
     fn from(error: SendError) -> Self {
@@ -91,46 +69,35 @@ impl From<SendError> for AskError {
 }
 
 /// Why a link ended.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum End {
     /// The other side closed it.
+    #[error("closed by the peer")]
     Closed,
     /// The kernel says that it is broken.
+    #[error("{0}")]
     Broken(String),
     /// What came is no frame.
+    #[error("{0}")]
     Rubbish(FrameError),
     /// The other side gave no sign of life for so long.
+    #[error("no heartbeat for {} s", .0.as_secs())]
     Silent(Duration),
     /// The other side took nothing for too long.
+    #[error("the peer read nothing for {} s", limits::LINK_FULL_MAX.as_secs())]
     Full,
     /// The other side will not have us after all.
+    #[error("refused by the peer: {0}")]
     Refused(Reason),
     /// We do not want it any more.
+    #[error("no longer needed")]
     LetGo,
     /// It went through another node, and the other side is reached without that again.
+    #[error("replaced by a direct link")]
     Direct,
     /// What was said over it was not all taken, and is to begin anew.
+    #[error("closed because a message could not be queued")]
     Cut,
-}
-
-impl fmt::Display for End {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Closed => f.write_str("closed by the peer"),
-            Self::Broken(error) => f.write_str(error),
-            Self::Rubbish(error) => error.fmt(f),
-            Self::Silent(silence) => write!(f, "no heartbeat for {} s", silence.as_secs()),
-            Self::Full => write!(
-                f,
-                "the peer read nothing for {} s",
-                limits::LINK_FULL_MAX.as_secs()
-            ),
-            Self::Refused(reason) => write!(f, "refused by the peer: {reason}"),
-            Self::LetGo => f.write_str("no longer needed"),
-            Self::Direct => f.write_str("replaced by a direct link"),
-            Self::Cut => f.write_str("closed because a message could not be queued"),
-        }
-    }
 }
 
 /// What a peer may do on a link, by what the link is for.
@@ -215,7 +182,7 @@ impl Link {
             address: from,
             relay: None,
         };
-        Self::new(way, (peer, unread), Direction::In, links)
+        Self::new(way, peer, unread, Direction::In, links)
     }
 
     /// A link that we have dialled.
@@ -225,12 +192,13 @@ impl Link {
         unread: Vec<u8>,
         links: &Shared,
     ) -> Result<Rc<Self>, Failed> {
-        Self::new(way, (peer, unread), Direction::Out, links)
+        Self::new(way, peer, unread, Direction::Out, links)
     }
 
     fn new(
         way: Way,
-        (peer, unread): (Peer, Vec<u8>),
+        peer: Peer,
+        unread: Vec<u8>,
         direction: Direction,
         links: &Shared,
     ) -> Result<Rc<Self>, Failed> {
@@ -513,7 +481,7 @@ impl Link {
                 Ok(0) => return End::Closed,
                 Ok(bytes) => {
                     of_turn += bytes;
-                    self.heard(bytes);
+                    self.on_received(bytes);
                 }
                 Err(error) => return End::Broken(error.to_string()),
             }
@@ -524,7 +492,7 @@ impl Link {
         }
     }
 
-    fn heard(&self, bytes: usize) {
+    fn on_received(&self, bytes: usize) {
         self.heard_at.set(self.now.get());
         if let Some(entry) = &*self.entry.borrow() {
             entry.count_received(bytes);

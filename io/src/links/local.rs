@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -10,11 +10,11 @@ use rollcall_core::cluster::link::{
     Failed, Handshake, Hello, Identity, Meant, Peer, Purpose, Reason, Refusal, Roles, Secret,
 };
 
-use super::complaints::Complaints;
 use super::inbox::{Arrived, Inbox};
 use super::register::Register;
 use crate::clock::Clock;
 use crate::host::random_bytes;
+use crate::seldom::KeyedLogLimiter;
 use crate::tls::LinkTls;
 
 /// This node, as far as its links go.
@@ -24,7 +24,7 @@ pub struct Local {
     tls: Option<LinkTls>,
     register: Arc<Register>,
     inboxes: Mutex<BTreeMap<Purpose, Inbox>>,
-    complaints: Mutex<Complaints>,
+    refusal_log: Mutex<KeyedLogLimiter<(IpAddr, Reason)>>,
     is_outlived: AtomicBool,
 }
 
@@ -37,7 +37,7 @@ impl Local {
             tls,
             register: Arc::default(),
             inboxes: Mutex::default(),
-            complaints: Mutex::default(),
+            refusal_log: Mutex::default(),
             is_outlived: AtomicBool::default(),
         })
     }
@@ -167,7 +167,7 @@ impl Local {
     }
 
     fn may_tell(&self, from: SocketAddr, reason: Reason) -> Option<u64> {
-        lock(&self.complaints).pass(Clock::monotonic(), from.ip(), reason)
+        lock(&self.refusal_log).allow(Clock::monotonic(), (from.ip(), reason))
     }
 }
 

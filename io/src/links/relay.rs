@@ -60,7 +60,7 @@ async fn ask(local: &Local, link: &LinkFacts, meant: &Meant) -> Option<Way> {
         incarnation: None,
     };
     let wire = way.wire;
-    let met = introduce(local, &wire, (itself, Purpose::RELAY), !link.is_sealed);
+    let met = introduce(local, &wire, itself, Purpose::RELAY, !link.is_sealed);
     let (peer, mut unread) = met.await.ok()?;
     let mut request = Vec::new();
     let body = &meant.encode();
@@ -81,7 +81,8 @@ async fn ask(local: &Local, link: &LinkFacts, meant: &Meant) -> Option<Way> {
 pub(super) async fn serve(
     local: &Local,
     near: Rc<Wire>,
-    (peer, mut unread): (Peer, Vec<u8>),
+    peer: Peer,
+    mut unread: Vec<u8>,
     from: SocketAddr,
 ) {
     let listed = local.register().enter(LinkFacts {

@@ -10,6 +10,7 @@ use rollcall_core::machine::Instant;
 use socket2::SockRef;
 
 use crate::listener;
+use crate::seldom::Seldom;
 
 use super::speech::Speech;
 use super::{Admission, Connection, Deadline, Framing, Key, Net, Refusal, Service};
@@ -21,8 +22,7 @@ const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Accepting {
     admission: Arc<Admission>,
     state: State,
-    unlogged_refusals: u64,
-    logged_at: Option<Instant>,
+    refusal_log: Seldom,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,8 +42,7 @@ impl Accepting {
         Self {
             admission,
             state: State::Accepts,
-            unlogged_refusals: 0,
-            logged_at: None,
+            refusal_log: Seldom::new(1, REFUSAL_LOG_INTERVAL),
         }
     }
 
@@ -58,16 +57,11 @@ impl Accepting {
         }
     }
 
-    fn log_refusal(&mut self, now: Instant, peer: SocketAddr, refusal: Refusal) {
-        self.unlogged_refusals += 1;
-        if self
-            .logged_at
-            .is_some_and(|at| now < at + REFUSAL_LOG_INTERVAL)
-        {
+    fn log_refusal(&self, now: Instant, peer: SocketAddr, refusal: Refusal) {
+        let Some(suppressed) = self.refusal_log.allow_at(now) else {
             return;
-        }
-        self.logged_at = Some(now);
-        let refused = std::mem::take(&mut self.unlogged_refusals);
+        };
+        let refused = suppressed + 1;
         tracing::warn!(target: "rollcall_io::net::accepting", %peer, refused, reason = %refusal, "connections refused");
     }
 }

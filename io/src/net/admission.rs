@@ -48,36 +48,22 @@ impl fmt::Display for Whose {
 }
 
 /// Which limit refused a connection.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The process has all it may have.
+    #[error("{limit} connections are open, which is the limit")]
     Connections {
         /// The limit.
         limit: usize,
     },
     /// An address or an application has all it may have.
+    #[error("{limit} connections {whose} are open, which is the limit")]
     Some {
         /// Which one.
         whose: Whose,
         /// The limit.
         limit: usize,
     },
-}
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Connections { limit } => {
-                write!(f, "{limit} connections are open, which is the limit")
-            }
-            Self::Some { whose, limit } => {
-                write!(
-                    f,
-                    "{limit} connections {whose} are open, which is the limit"
-                )
-            }
-        }
-    }
 }
 
 impl Admission {

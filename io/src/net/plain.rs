@@ -15,9 +15,9 @@ use socket2::Socket as RawSocket;
 use super::outgoing::Flight;
 use super::settings::Settings;
 use super::transport::{Chunk, Event, Key, Transport, Trouble, lacks_resource};
-use crate::executor::Ringer;
 use crate::runtime::Alarm;
 use crate::sys::{Epoll, TimerFd};
+use crate::wake_handle::Ringer;
 
 /// Marks the timer among the ready; no slot is so large.
 const TIMER: u64 = u64::MAX;

@@ -60,9 +60,10 @@ impl<F: Framing> Net<F> {
                 return self.transport.give_back(chunk);
             }
         }
-        match self.put_off(key, &chunk) {
-            true => self.transport.give_back(chunk),
-            false => self.take_in(key, Some(chunk), service),
+        if self.put_off(key, &chunk) {
+            self.transport.give_back(chunk)
+        } else {
+            self.take_in(key, Some(chunk), service)
         }
     }
 

@@ -25,7 +25,6 @@ use super::transport::{Chunk, Event, Key, Transport, Trouble, lacks_resource};
 use buffers::SharedBuffers;
 use operation::{Completion, Operation, key_of, user_data};
 use queues::Queues;
-pub(crate) use queues::build_ring;
 use sending::Sending;
 
 /// A core's ring. Lives and dies on the core's thread.

@@ -35,9 +35,10 @@ impl<F: Framing> Net<F> {
             && let Some((key, flight)) = self.runway.waiting.pop_front()
         {
             let connection = self.slots.find(key);
-            match connection.is_some_and(|connection| connection.phase != Phase::Releasing) {
-                true => self.launch(key, flight),
-                false => self.pool.keep_flight(flight),
+            if connection.is_some_and(|connection| connection.phase != Phase::Releasing) {
+                self.launch(key, flight)
+            } else {
+                self.pool.keep_flight(flight)
             }
         }
         had_some

@@ -13,8 +13,8 @@ use io_uring::{IoUring, opcode, types};
 use tokio::io::unix::AsyncFd;
 
 use super::{Runtime, counter};
-use crate::executor::Ringer;
 use crate::sys::{self, Epoll};
+use crate::wake_handle::Ringer;
 
 /// Rings the bell once per [`Alarm::arm`].
 pub(crate) struct Alarm {

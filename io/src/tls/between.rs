@@ -58,7 +58,8 @@ pub(super) struct BothSides {
 impl BothSides {
     pub(super) fn read(
         authority: &Path,
-        (chain, key): (&[CertificateDer<'static>], &PrivateKeyDer<'static>),
+        chain: &[CertificateDer<'static>],
+        key: &PrivateKeyDer<'static>,
     ) -> Result<Self, Unusable> {
         let provider = provider();
         let (roots, revoked) = authorities(authority)?;

@@ -28,14 +28,9 @@ impl Room {
 }
 
 /// Why a conversation cannot go on.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 pub(crate) struct Fault(rustls::Error);
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
 
 /// What was said between a client and us.
 pub(crate) struct Conversation {

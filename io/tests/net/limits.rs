@@ -271,7 +271,7 @@ fn a_full_core_accepts_again_when_a_connection_ends(kind: TransportKind) {
 fn an_ipv4_client_of_a_listener_for_both_has_an_ipv4_address(kind: TransportKind) {
     let all = SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0));
     let settings = Settings::default();
-    let server = Server::start_at(all, (kind, 1), &Reply::Echo, &settings, Most::default());
+    let server = Server::start_at(all, kind, 1, &Reply::Echo, &settings, Most::default());
     let port = server.address.port();
 
     for ours in [

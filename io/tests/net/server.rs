@@ -179,12 +179,13 @@ impl Server {
         most: Most,
     ) -> Self {
         let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-        Self::start_at(loopback, (kind, cores), reply, settings, most)
+        Self::start_at(loopback, kind, cores, reply, settings, most)
     }
 
     pub(crate) fn start_at(
         address: SocketAddr,
-        (kind, cores): (TransportKind, usize),
+        kind: TransportKind,
+        cores: usize,
         reply: &Reply,
         settings: &Settings,
         most: Most,
@@ -215,7 +216,8 @@ impl Server {
                         body: None,
                     },
                     to_do,
-                    (stop, turns),
+                    stop,
+                    turns,
                 )
                 .await;
             });
@@ -363,7 +365,8 @@ async fn drive(
     mut net: Net<Lengths>,
     mut script: Script,
     to_do: mpsc::Receiver<Command>,
-    (stop, turns): (Arc<AtomicBool>, Arc<AtomicU64>),
+    stop: Arc<AtomicBool>,
+    turns: Arc<AtomicU64>,
 ) {
     while !stop.load(Ordering::SeqCst) {
         turns.fetch_add(1, Ordering::SeqCst);

@@ -190,9 +190,12 @@ impl Subscriber {
         let ends = Arc::clone(&is_over);
         let thread = thread::spawn(move || {
             let mut next = || {
-                wait(None, |context| match ends.load(Ordering::Acquire) {
-                    true => Poll::Ready(None),
-                    false => self.following.poll_change(context),
+                wait(None, |context| {
+                    if ends.load(Ordering::Acquire) {
+                        Poll::Ready(None)
+                    } else {
+                        self.following.poll_change(context)
+                    }
                 })
             };
             while let Some(change) = next().flatten() {

@@ -45,9 +45,10 @@ impl Conversation {
         let queued = self.said.len();
         self.on_received(received)?;
         self.unread += self.said.len() - queued;
-        match self.unread > UNREAD_BYTES_MAX {
-            true => Err("the server sends requests but does not read the responses".to_owned()),
-            false => Ok(()),
+        if self.unread > UNREAD_BYTES_MAX {
+            Err("the server sends requests but does not read the responses".to_owned())
+        } else {
+            Ok(())
         }
     }
 

@@ -1,19 +1,21 @@
 //! The errors of the client.
 
-use std::fmt;
 use std::time::Duration;
 
 /// An error returned by the client.
 ///
 /// Losing the connection is not an error. Existing registrations are kept and sent to the next server.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The settings are invalid, or the client cannot be started. The message names the cause.
+    #[error("{0}")]
     Settings(String),
     /// The service name is empty, or a name or the published strings exceed a limit. The message says which.
+    #[error("{0}")]
     Unfit(String),
     /// The registry refused this registration permanently. Retrying it unchanged will not help.
+    #[error("the registry refused {service}: {why}")]
     Refused {
         /// The name of the service.
         service: String,
@@ -25,6 +27,7 @@ pub enum Error {
     /// After [`publish`](crate::Client::publish), the registration is withdrawn: publish it again, or use
     /// [`announce`](crate::Client::announce), which retries until it succeeds. After an update or an unregistration, the client keeps
     /// retrying in the background.
+    #[error("no server acknowledged {service} within {within:?}: {why}")]
     NotTaken {
         /// The name of the service.
         service: String,
@@ -34,22 +37,3 @@ pub enum Error {
         why: String,
     },
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Settings(what) | Self::Unfit(what) => f.write_str(what),
-            Self::Refused { service, why } => write!(f, "the registry refused {service}: {why}"),
-            Self::NotTaken {
-                service,
-                within,
-                why,
-            } => write!(
-                f,
-                "no server acknowledged {service} within {within:?}: {why}"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for Error {}

@@ -95,9 +95,10 @@ fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
     let found = CertificateDer::pem_file_iter(file).map_err(|error| unusable(file, error))?;
     let found = found.collect::<Result<Vec<_>, _>>();
     let found = found.map_err(|error| unusable(file, error))?;
-    match found.is_empty() {
-        true => Err(unusable(file, "contains no certificate")),
-        false => Ok(found),
+    if found.is_empty() {
+        Err(unusable(file, "contains no certificate"))
+    } else {
+        Ok(found)
     }
 }
 

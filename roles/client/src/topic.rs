@@ -55,9 +55,10 @@ impl Topic {
             Heard::Refused {
                 why, is_for_good, ..
             } => {
-                self.standing = match is_for_good {
-                    true => Standing::Refused(why.clone()),
-                    false => Standing::NotTaken(why.clone()),
+                self.standing = if *is_for_good {
+                    Standing::Refused(why.clone())
+                } else {
+                    Standing::NotTaken(why.clone())
                 }
             }
             Heard::List {

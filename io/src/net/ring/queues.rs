@@ -11,22 +11,10 @@ use rollcall_core::limits;
 use super::operation::{Completion, Operation, user_data};
 use crate::net::transport::{Key, Trouble};
 use crate::runtime::Runtime;
+use crate::sys::build_ring;
 
 /// Calls after which the end of a ring no longer waits for the kernel.
 const FINISH_CALLS_MAX: usize = 1_000;
-
-/// A ring with the flags the transport needs; fails on kernels that lack them (before 6.1).
-pub(crate) fn build_ring(submissions: u32, completions: u32) -> io::Result<IoUring> {
-    // DEFER_TASKRUN is left out on purpose: what comes for a core that sleeps in another ring rings its bell only after the kernel's other CPUs
-    // have let go of what they read (RCU), 5 ms later.
-    IoUring::builder()
-        .setup_single_issuer()
-        .setup_coop_taskrun()
-        .setup_taskrun_flag()
-        .setup_submit_all()
-        .setup_cqsize(completions)
-        .build(submissions)
-}
 
 /// A core's ring as two queues.
 pub(super) struct Queues {

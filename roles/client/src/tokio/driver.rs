@@ -58,9 +58,12 @@ impl Driver {
 
     /// Waits until there is something to tell a server, or all is over.
     async fn is_wanted(&self) -> bool {
-        self.until(|state| match state.has_ended() {
-            true => Some(false),
-            false => state.needs_server().then_some(true),
+        self.until(|state| {
+            if state.has_ended() {
+                Some(false)
+            } else {
+                state.needs_server().then_some(true)
+            }
         })
         .await
     }
@@ -136,9 +139,10 @@ async fn woken(mut alarm: Pin<&mut Sleep>) {
     let mut is_woken = false;
     poll_fn(|context| {
         let was_woken = std::mem::replace(&mut is_woken, true);
-        match was_woken || alarm.as_mut().poll(context).is_ready() {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
+        if was_woken || alarm.as_mut().poll(context).is_ready() {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
         }
     })
     .await;

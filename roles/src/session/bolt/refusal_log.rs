@@ -1,78 +1,66 @@
-//! What the log says of clients whose frames or registrations cannot be taken: the first of an application at an address and of a kind is a line,
-//! and those that follow are counted and told with the next line. Clients try again for as long as they live, some of them at once.
+//! Decides which refused Bolt frames and registrations are logged: one line per address, application
+//! and kind of refusal in each interval. Clients retry for as long as they run, some without delay.
 
-use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::net::IpAddr;
 
-use rollcall_core::limits;
 use rollcall_core::machine::Instant;
+use rollcall_io::seldom::KeyedLogLimiter;
 
-/// Applications of one address that have lines of their own; the others share theirs, as anybody can invent names.
+/// How many applications of one address get their own lines. The rest share theirs, because a client can invent names.
 const APPS_OF_ADDRESS_MAX: usize = 16;
 
-/// What was told of lately on this core.
+/// The refusals that this core logged recently.
 #[derive(Debug, Default)]
-pub(crate) struct Complaints {
-    told: BTreeMap<IpAddr, BTreeMap<Box<str>, BTreeMap<&'static str, Told>>>,
-    lines: usize,
-}
+pub(crate) struct Complaints(KeyedLogLimiter<RefusalKey>);
 
-#[derive(Debug)]
-struct Told {
-    at: Instant,
-    untold: u64,
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct RefusalKey {
+    address: IpAddr,
+    /// A hash, so that a lookup does not allocate. A collision only merges the lines of two applications.
+    app: u64,
+    kind: &'static str,
 }
 
 impl Complaints {
-    /// Notes one of this kind. Answers with how many like it were not told of before it, if it shall be told of.
+    /// Counts a refusal. If it may be logged, returns how many like it were suppressed before it.
     pub(crate) fn note(
         &mut self,
         now: Instant,
-        of: IpAddr,
+        address: IpAddr,
         app: &str,
         kind: &'static str,
     ) -> Option<u64> {
-        let apps = self.told.get(&of);
-        let is_one_too_many =
-            apps.is_some_and(|it| it.len() >= APPS_OF_ADDRESS_MAX && !it.contains_key(app));
-        let app = if is_one_too_many { "" } else { app };
-        let told = self.told.get_mut(&of).and_then(|apps| apps.get_mut(app));
-        if let Some(told) = told.and_then(|kinds| kinds.get_mut(kind)) {
-            if now < told.at + limits::COMPLAINTS_TOLD_APART {
-                told.untold += 1;
-                return None;
-            }
-            told.at = now;
-            return Some(std::mem::take(&mut told.untold));
+        let hash = |app: &str| BuildHasherDefault::<DefaultHasher>::new().hash_one(app);
+        let mut app = hash(app);
+        if !self.has_room_for(address, app) {
+            app = hash("");
         }
-        if self.lines >= limits::COMPLAINTS_MAX {
-            self.forget_old(now);
-        }
-        // The metrics count all of them.
-        if self.lines >= limits::COMPLAINTS_MAX {
-            return None;
-        }
-        let kinds = self.told.entry(of).or_default().entry(app.into());
-        kinds.or_default().insert(kind, Told { at: now, untold: 0 });
-        self.lines += 1;
-        Some(0)
+        self.0.allow(now, RefusalKey { address, app, kind })
     }
 
-    fn forget_old(&mut self, now: Instant) {
-        self.lines = 0;
-        self.told.retain(|_, apps| {
-            apps.retain(|_, kinds| {
-                kinds.retain(|_, told| now < told.at + limits::COMPLAINTS_TOLD_APART);
-                self.lines += kinds.len();
-                !kinds.is_empty()
-            });
-            !apps.is_empty()
+    /// Whether `app` already has its own lines at `address`, or may get them.
+    fn has_room_for(&self, address: IpAddr, app: u64) -> bool {
+        let keys = self.0.keys_from(RefusalKey {
+            address,
+            app: 0,
+            kind: "",
         });
+        let (mut apps, mut previous) = (0, None);
+        for key in keys.take_while(|key| key.address == address) {
+            if key.app == app {
+                return true;
+            }
+            apps += usize::from(previous.replace(key.app) != Some(key.app));
+        }
+        apps < APPS_OF_ADDRESS_MAX
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use rollcall_core::limits;
+
     use super::*;
 
     fn address(number: usize) -> IpAddr {
@@ -116,10 +104,9 @@ mod tests {
     #[test]
     fn many_addresses_take_bounded_room() {
         let mut complaints = Complaints::default();
-        for number in 0..2 * limits::COMPLAINTS_MAX {
-            complaints.note(Instant(1), address(number), "app", "frame");
-        }
-        assert_eq!(complaints.lines, limits::COMPLAINTS_MAX);
+        let lines = (0..2 * limits::COMPLAINTS_MAX)
+            .filter_map(|number| complaints.note(Instant(1), address(number), "app", "frame"));
+        assert_eq!(lines.count(), limits::COMPLAINTS_MAX);
 
         let later = Instant(1) + limits::COMPLAINTS_TOLD_APART;
         assert_eq!(

@@ -1,0 +1,57 @@
+//! The handle that wakes a sleeping executor: an eventfd, and a flag that is set while it sleeps.
+//!
+//! Transports, other cores and signal handlers hold one, so it depends on neither executor nor runtime.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering, fence};
+
+use crate::sys;
+
+/// Wakes one executor, from any thread.
+#[derive(Clone, Debug)]
+pub struct Ringer(Arc<WakeState>);
+
+#[derive(Debug)]
+struct WakeState {
+    eventfd: File,
+    is_asleep: AtomicBool,
+}
+
+impl Ringer {
+    /// Creates the waking end. The sleeping end is created on the executor's own thread.
+    pub fn new() -> io::Result<Self> {
+        let eventfd = sys::eventfd()?;
+        Ok(Self(Arc::new(WakeState {
+            eventfd,
+            is_asleep: AtomicBool::new(false),
+        })))
+    }
+
+    /// Wakes the executor if it sleeps. The caller must have published the work first.
+    pub fn ring_if_asleep(&self) {
+        fence(Ordering::SeqCst);
+        let is_asleep = &self.0.is_asleep;
+        if is_asleep.load(Ordering::Relaxed) && is_asleep.swap(false, Ordering::SeqCst) {
+            self.ring();
+        }
+    }
+
+    /// Wakes the executor, or makes its next sleep end at once. Safe to call from a signal handler.
+    pub fn ring(&self) {
+        // The write fails only when the counter is full, and then the executor wakes anyway.
+        let _ = (&self.0.eventfd).write(&1_u64.to_ne_bytes());
+    }
+
+    /// Records whether the executor sleeps or is about to.
+    pub(crate) fn set_asleep(&self, is_asleep: bool) {
+        self.0.is_asleep.store(is_asleep, Ordering::SeqCst);
+    }
+
+    /// The eventfd that a wake-up writes to.
+    pub(crate) fn descriptor(&self) -> BorrowedFd<'_> {
+        self.0.eventfd.as_fd()
+    }
+}
