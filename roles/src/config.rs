@@ -106,8 +106,11 @@ impl Config {
         let mut config = Self::read_sections(&mut settings);
         config.imply_open_bolt(&settings);
         config.yield_default_ports(&settings);
-        let links = (config.tls.links, config.access.is_open(Port::Links));
-        config.cluster.check(&config.node, links, &mut settings);
+        let links_authorized =
+            config.tls.links == Demand::Require || config.access.is_open(Port::Links);
+        config
+            .cluster
+            .check(&config.node, links_authorized, &mut settings);
         config.refuse_to_let_in_whoever_comes(&mut settings);
         config.refuse_an_address_used_twice(&mut settings);
         settings.finish().map(|()| config)
@@ -284,13 +287,10 @@ impl Config {
             ListenOrOff::At(listen) => format!("# {key} = {listen}: {}\n", self.tls.who(demand)),
             ListenOrOff::Off => String::new(),
         };
-        let keys = match self.access.demands_keys() {
-            true => {
-                "# without an access key, only server discovery, health checks and metrics are available\n"
-            }
-            false => {
-                "# permissions are set by [admin] and by the access keys (`rollcall access list`)\n"
-            }
+        let keys = if self.access.demands_keys() {
+            "# without an access key, only server discovery, health checks and metrics are available\n"
+        } else {
+            "# permissions are set by [admin] and by the access keys (`rollcall access list`)\n"
         };
         ports.map(line).chain([keys.to_owned()]).collect()
     }

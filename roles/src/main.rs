@@ -10,12 +10,13 @@ use rollcall::cli::args::{
     ServiceArgs, TlsOrder, manual,
 };
 use rollcall::cli::certificates::{Folder, Holder};
-use rollcall::cli::error::{Error, Exit};
+use rollcall::cli::error::Error;
 use rollcall::cli::status::StatusError;
 use rollcall::cli::{completion, demo, journal, status, top};
 use rollcall::config::Config;
 use rollcall::node;
 use rollcall::runtime::admin_client::Door;
+use rollcall::runtime::exit::Exit;
 use rollcall::runtime::{host, log};
 use rollcall_io::allocator::SmallPages;
 use tikv_jemallocator::Jemalloc;
@@ -76,9 +77,10 @@ fn run() -> Result<(), Error> {
         Command::Top { once, door } => top::show(open(args.flags, door)?, once, print),
         Command::Drain { node, cancel, door } => {
             let door = open(args.flags, door)?;
-            match cancel {
-                true => Ok(door.undrain(&node)?),
-                false => door.drain(&node, |line| print(&format!("{line}\n"))),
+            if cancel {
+                Ok(door.undrain(&node)?)
+            } else {
+                door.drain(&node, |line| print(&format!("{line}\n")))
             }
         }
         Command::Copies { count, door } => Ok(open(args.flags, door)?.set_copies(count)?),
@@ -124,9 +126,10 @@ fn show_status(door: &Door, json: bool, patience: Option<Duration>) -> Result<()
         Some(patience) => door.await_rest(patience, |why| complain(&format!("waiting: {why}")))?,
         None => status::ask(door)?,
     };
-    match json {
-        true => print(&format!("{}\n", status.json()))?,
-        false => print(&status.to_string())?,
+    if json {
+        print(&format!("{}\n", status.json()))?
+    } else {
+        print(&status.to_string())?
     }
     match patience.map_or_else(|| status.faults(), |_| status.unrest()) {
         faults if faults.is_empty() => Ok(()),
@@ -197,7 +200,7 @@ fn change_access(flags: Flags, order: AccessOrder) -> Result<String, Error> {
             may,
             anyway,
             door,
-        } => open(flags, door)?.add_key(&name, (&publish, &subscribe), may, anyway)?,
+        } => open(flags, door)?.add_key(&name, &publish, &subscribe, may, anyway)?,
         AccessOrder::RemoveKey { name, door } => {
             open(flags, door)?.remove_key(&name)?;
             String::new()

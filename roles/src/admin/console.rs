@@ -7,15 +7,15 @@
 mod address;
 mod chronicle;
 mod cluster;
-pub(super) mod connections;
+mod connections;
 mod deeds;
 pub(crate) mod figures;
 mod operators;
 mod overview;
 mod parts;
 mod plot;
-pub(super) mod service;
-pub(super) mod services;
+mod service;
+mod services;
 mod sign_in;
 
 use std::cell::RefCell;
@@ -28,14 +28,14 @@ use maud::{DOCTYPE, Markup, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use rollcall_io::http::{RequestHead, Response};
 
-use crate::admin::Node;
+use crate::admin::endpoint::{File, Page};
+use crate::admin::node::Node;
 use crate::admin::params::Params;
 use crate::admin::reply::{Problem, typed};
 
-pub(crate) use crate::admin::survey::{Survey, answer as answer_survey, everywhere};
 pub(crate) use address::url;
-pub(crate) use chronicle::{Changed, Chronicle, keep};
-pub(crate) use deeds::{Deed, done};
+pub(crate) use chronicle::{Chronicle, keep};
+pub(crate) use deeds::done;
 pub(crate) use overview::STAGES;
 
 /// Where all of it is.
@@ -51,27 +51,6 @@ const MENU: [(&str, &str); 4] = [
     ("/console/connections", "Connections"),
     ("/console/operators", "Admin"),
 ];
-
-/// What can be looked at.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Page {
-    Overview,
-    Services,
-    Service,
-    Connections,
-    Operators,
-    Ask(Deed),
-    SignIn,
-    File(File),
-}
-
-/// What pages need beside themselves.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum File {
-    Style,
-    Script,
-    Icon,
-}
 
 /// Somebody looks at a page.
 pub(crate) struct Visit<'a> {
@@ -112,7 +91,7 @@ pub(crate) fn has(path: &str) -> bool {
 }
 
 /// The page as it is at this moment.
-pub(crate) async fn answer(visit: &Visit<'_>, page: Page) -> Result<Response, Problem> {
+pub(super) async fn answer(visit: &Visit<'_>, page: Page) -> Result<Response, Problem> {
     let (title, here, content) = match page {
         Page::Overview => ("Overview", ROOT, overview::page(visit).await),
         Page::Services => ("Services", MENU[1].0, services::page(visit).await),

@@ -5,9 +5,6 @@ use rollcall_core::cluster::slots::NodeState;
 use rollcall_core::meta::Switch;
 
 use super::Role;
-use super::api::clients::Turn;
-use super::api::nacos::{Move, View};
-use crate::admin::console::Page;
 
 /// Who answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,46 +27,14 @@ pub(super) enum Endpoint {
     SignIn,
     SignOut,
 
-    Servers,
-    ServersJson,
-    ServersWithWeight,
-    ServersOfDataCenter,
-    ServersAlive,
-    ConnectionNumber,
-
-    RegistrationsById,
-    RegistrationsByConnection,
-    SessionCount,
-    SessionPushSwitch,
-    SessionIds,
-    SessionIdsChecksum,
-    SessionIdsByCount,
-    SessionPublishers,
-    SessionServerList,
-    Connections,
-    ConnectionDetails,
-    Nacos(View),
-
     Change(Change),
     ClientsOffQuery,
     ClientsOffOfZone,
 
-    Datum,
-    StoredByConnection,
-    DatumCount,
-    DatumSizes,
-    DatumSummary,
-    DatumIds,
-    DataServerList,
-
-    Nodes,
-    Peers,
-    MetaPushSwitch,
-    RenewSwitches,
-    DecisionMode,
-    Provided,
-    DataCenter,
-    ShutdownQuery,
+    Discovery(DiscoveryEndpoint),
+    Session(SessionEndpoint),
+    Data(DataEndpoint),
+    Meta(MetaEndpoint),
 }
 
 impl Endpoint {
@@ -86,13 +51,66 @@ impl Endpoint {
                 | Self::Cluster
                 | Self::Slot
                 | Self::Root
-| Self::Console(_)
+                | Self::Console(_)
                 | Self::SignIn
                 | Self::SignOut
                 // Without them a cluster that lost its meta nodes could not begin to serve.
                 | Self::Change(Change::BeginAnew | Change::ResetPeers | Change::RunMeta(_))
         )
     }
+}
+
+/// The endpoints from which clients get the list of session servers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DiscoveryEndpoint {
+    Servers,
+    ServersJson,
+    ServersWithWeight,
+    ServersOfDataCenter,
+    ServersAlive,
+    ConnectionNumber,
+}
+
+/// The read-only endpoints of the session port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SessionEndpoint {
+    RegistrationsById,
+    RegistrationsByConnection,
+    Count,
+    PushSwitch,
+    Ids,
+    IdsChecksum,
+    IdsByCount,
+    Publishers,
+    ServerList,
+    Nacos(View),
+    Connections,
+    ConnectionDetails,
+}
+
+/// The read-only endpoints of the data port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DataEndpoint {
+    Datum,
+    StoredByConnection,
+    DatumCount,
+    DatumSizes,
+    DatumSummary,
+    DatumIds,
+    ServerList,
+}
+
+/// The read-only endpoints of the meta port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum MetaEndpoint {
+    Nodes,
+    Peers,
+    PushSwitch,
+    RenewSwitches,
+    DecisionMode,
+    Provided,
+    DataCenter,
+    ShutdownQuery,
 }
 
 /// What operators change.
@@ -150,6 +168,93 @@ impl Change {
             | Self::Put
             | Self::Remove
             | Self::SendAway(_) => Power::Operate,
+        }
+    }
+}
+
+/// Off or on again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Turn {
+    Off,
+    On,
+}
+
+/// What is to be seen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum View {
+    /// The connections of this node, with all that is known of each.
+    Current,
+    /// How many clients each node has.
+    Cluster,
+    /// The connections by name.
+    Clients,
+    /// One of them.
+    Client,
+    /// What it has registered.
+    PublishedBy,
+    /// What it follows.
+    SubscribedBy,
+    /// Who has registered instances of a service.
+    PublishersOf,
+    /// Who follows it.
+    SubscribersOf,
+}
+
+/// Which clients are to go to another node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Move {
+    /// As many as this node has above a number.
+    DownTo,
+    /// One.
+    One,
+    /// As many as this node has above its share.
+    ToShare,
+}
+
+/// What can be looked at.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Page {
+    Overview,
+    Services,
+    Service,
+    Connections,
+    Operators,
+    Ask(Deed),
+    SignIn,
+    File(File),
+}
+
+/// What pages need beside themselves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum File {
+    Style,
+    Script,
+    Icon,
+}
+
+/// Something that can be done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Deed {
+    /// Clients register nothing that counts, until they are taken on.
+    TakeOff,
+    TakeOn,
+    StopPushing,
+    PushAgain,
+    /// Slots stay where they are.
+    PauseMoves,
+    ResumeMoves,
+}
+
+impl Deed {
+    /// Where it is asked for, and then done.
+    pub(super) const fn path(self) -> &'static str {
+        match self {
+            Self::TakeOff => "/console/clients/off",
+            Self::TakeOn => "/console/clients/on",
+            Self::StopPushing => "/console/pushing/stop",
+            Self::PushAgain => "/console/pushing/resume",
+            Self::PauseMoves => "/console/moves/pause",
+            Self::ResumeMoves => "/console/moves/resume",
         }
     }
 }

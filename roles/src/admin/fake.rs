@@ -23,12 +23,13 @@ use rollcall_core::session::pushes::TopicKey;
 use rollcall_core::stats::Stats;
 
 use crate::meta::raft::{Resumed, Times};
+use crate::runtime::messages::Departure;
 
-use super::api::digests::Digest;
 use super::node::{
-    ClusterFacts, Departure, Facts, Node, NotProposed, Pending, Phase, Proposed, Roles, Unanswered,
-    Welcome, WholeAnswer,
+    ClusterFacts, Facts, Node, NotProposed, Pending, Phase, Proposed, Roles, Unanswered, Welcome,
+    WholeAnswer,
 };
+use super::peer_query::Digest;
 
 /// Rows of one core.
 #[derive(Default)]
@@ -410,9 +411,10 @@ impl Node for Rc<FakeNode> {
 
     fn addresses_beside(&self, ip: IpAddr) -> Vec<IpAddr> {
         let interface = self.interface.borrow();
-        match interface.contains(&ip) {
-            true => interface.clone(),
-            false => Vec::new(),
+        if interface.contains(&ip) {
+            interface.clone()
+        } else {
+            Vec::new()
         }
     }
 

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
-use rollcall_core::model::names::CoreId;
+use rollcall_core::model::names::{CoreId, DataInfoId};
 use rollcall_core::query::{
     Answer, ConfiguratorRow, ConnectionRow, Counts, Cursor, DataInfoIdRow, DatumRow, HeldPublisher,
     PublisherRow, Query, RegistrationRow, Slice, SubscribedRow, SubscriberRow,
@@ -42,6 +42,22 @@ pub(crate) async fn stats(node: &dyn Node) -> Result<Vec<Stats>, Unanswered> {
         first.memory_program = rollcall_io::host::program_bytes().unwrap_or_default();
     }
     Ok(all)
+}
+
+/// Only one core has it.
+pub(crate) async fn find_datum(
+    node: &dyn Node,
+    id: &DataInfoId,
+) -> Result<Option<DatumRow>, Unanswered> {
+    for core in cores(node) {
+        let query = Query::Datum {
+            data_info_id: id.clone(),
+        };
+        if let Answer::Datum(Some(datum)) = node.ask(core, query).await? {
+            return Ok(Some(datum));
+        }
+    }
+    Ok(None)
 }
 
 /// A row that comes in slices.

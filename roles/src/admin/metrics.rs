@@ -8,12 +8,17 @@ mod links;
 #[cfg(test)]
 mod reference;
 
+use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 
 use rollcall_core::stats::{Family, Histogram, Kind, Sample, Stats};
 use rollcall_io::host;
 
-use crate::admin::{Answered, ClusterFacts, Facts, Phase};
+use super::Role;
+use super::node::{ClusterFacts, Facts, Phase};
+
+/// How many requests were answered, by role and status.
+pub(crate) type Answered = BTreeMap<(Role, u16), u64>;
 
 /// The type of the exposition.
 pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -211,10 +216,10 @@ impl Exposition {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
+    use std::collections::BTreeSet;
 
     use super::*;
-    use crate::admin::{Role, Roles, Welcome};
+    use crate::admin::{Roles, Welcome};
 
     pub(super) fn facts() -> Facts {
         Facts {

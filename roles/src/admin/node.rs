@@ -18,8 +18,9 @@ use rollcall_core::model::names::{CoreId, DataInfoId, NodeId};
 use rollcall_core::query::{Answer, Counts, Order, Query};
 use rollcall_io::links::Local;
 
-use super::api::digests::Digest;
+use super::peer_query::Digest;
 use crate::meta::raft::{Health, Resumed, Times};
+use crate::runtime::messages::Departure;
 
 /// Something that is there later. It borrows nothing, so that an answer can be produced while it is sent.
 pub type Pending<T> = Pin<Box<dyn Future<Output = T>>>;
@@ -80,29 +81,6 @@ pub trait Node {
 
     /// Has a command put in order, made to last and applied. Afterwards `meta` and every core of this node know it.
     fn propose(&self, command: MetaCommand) -> Pending<Result<Proposed, NotProposed>>;
-}
-
-/// Clients that are to connect to another node.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Departure {
-    /// Which.
-    pub who: Leaving,
-    /// To which node, as `host:port`, as far as they can be told; others go where they like.
-    pub to: Option<Arc<str>>,
-}
-
-/// Which clients have to go.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Leaving {
-    /// Some of all.
-    Part {
-        /// Which part, those first who were here longest.
-        part: f64,
-        /// Whoever came later than this stamp has moved already.
-        before: u64,
-    },
-    /// The one with this peer.
-    One(SocketAddr),
 }
 
 /// A command that was applied.
@@ -296,25 +274,18 @@ impl fmt::Display for Unanswered {
 impl std::error::Error for Unanswered {}
 
 /// A command that was not applied, as far as is known.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotProposed {
     /// It was understood and not taken.
+    #[error("{0}")]
     Refused(Refusal),
     /// It cannot be kept over a restart, and so was not taken; says why.
+    #[error("{0}")]
     NotStored(String),
     /// It has no place among the commands of the cluster, as far as is known.
+    #[error("{0}")]
     NotCommitted(NotCommitted),
     /// Nobody put it in order in time.
+    #[error("{0}")]
     Unanswered(Unanswered),
-}
-
-impl fmt::Display for NotProposed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Refused(refusal) => refusal.fmt(f),
-            Self::NotStored(why) => f.write_str(why),
-            Self::NotCommitted(why) => why.fmt(f),
-            Self::Unanswered(unanswered) => unanswered.fmt(f),
-        }
-    }
 }

@@ -7,7 +7,6 @@ use rollcall_core::limits;
 use rollcall_core::model::names::{DataInfoId, Name};
 use serde_json::Value;
 
-use super::api::json::canonical;
 use super::reply::{Problem, check_type};
 
 /// Names and values, decoded.
@@ -117,6 +116,11 @@ pub(super) fn connection(name: &'static str, text: &str) -> Result<SocketAddr, P
     })
 }
 
+/// An IPv4 client of an IPv6 socket as the IPv4 address that it is.
+pub(super) fn canonical(address: SocketAddr) -> SocketAddr {
+    SocketAddr::new(address.ip().to_canonical(), address.port())
+}
+
 /// An address.
 pub(super) fn ip(name: &'static str, text: &str) -> Result<IpAddr, Problem> {
     let parsed = text.trim().parse::<IpAddr>();
@@ -158,12 +162,13 @@ pub(super) fn app(name: &'static str, text: &str) -> Result<Name, Problem> {
 /// No more addresses than a request may name.
 pub(super) fn bounded<T>(name: &'static str, items: Vec<T>) -> Result<Vec<T>, Problem> {
     let limit = limits::HTTP_ADDRESSES_MAX;
-    match items.len() > limit {
-        true => Err(Problem::Parameter {
+    if items.len() > limit {
+        Err(Problem::Parameter {
             name,
             why: format!("must list at most {limit} addresses, not {}", items.len()),
-        }),
-        false => Ok(items),
+        })
+    } else {
+        Ok(items)
     }
 }
 

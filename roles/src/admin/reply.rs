@@ -1,6 +1,5 @@
 //! Answers and errors as HTTP: every error is JSON of the shape of 5.4.2's results and says what is wrong.
 
-use std::fmt;
 use std::time::Duration;
 
 use hyper::header::{ACCEPT, ALLOW, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
@@ -52,19 +51,31 @@ pub(super) struct OutcomeWith<'a, T> {
 }
 
 /// Why a request is not served.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Problem {
+    #[error("no such path on this port: {path}")]
     NotFound { path: String },
+    #[error("method not allowed; allowed methods: {allow}")]
     MethodNotAllowed { allow: String },
+    #[error("this path returns {}; change the Accept header", .makes.join(" or "))]
     NotAcceptable { makes: &'static [&'static str] },
+    #[error("the Content-Type must be {takes}")]
     UnsupportedType { takes: &'static str },
+    #[error("parameter {name} {why}")]
     Parameter { name: &'static str, why: String },
+    #[error("{why}")]
     Invalid { why: String },
+    #[error("request body {why}")]
     Body { why: String },
+    #[error("{why}")]
     Unauthorized { why: &'static str },
+    #[error("{why}")]
     Forbidden { why: &'static str },
+    #[error("{why}")]
     Misdirected { why: &'static str },
+    #[error("too many failed authentication attempts from this address; try again in {} s", .wait.as_secs() + 1)]
     TooOften { wait: Duration },
+    #[error("{why}")]
     Unavailable { why: String },
 }
 
@@ -126,34 +137,6 @@ impl Problem {
             response.headers_mut().remove(CONTENT_TYPE);
         }
         response
-    }
-}
-
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotFound { path } => write!(f, "no such path on this port: {path}"),
-            Self::MethodNotAllowed { allow } => {
-                write!(f, "method not allowed; allowed methods: {allow}")
-            }
-            Self::NotAcceptable { makes } => write!(
-                f,
-                "this path returns {}; change the Accept header",
-                makes.join(" or ")
-            ),
-            Self::UnsupportedType { takes } => write!(f, "the Content-Type must be {takes}"),
-            Self::Parameter { name, why } => write!(f, "parameter {name} {why}"),
-            Self::Body { why } => write!(f, "request body {why}"),
-            Self::Unauthorized { why } | Self::Forbidden { why } | Self::Misdirected { why } => {
-                f.write_str(why)
-            }
-            Self::TooOften { wait } => write!(
-                f,
-                "too many failed authentication attempts from this address; try again in {} s",
-                wait.as_secs() + 1
-            ),
-            Self::Invalid { why } | Self::Unavailable { why } => f.write_str(why),
-        }
     }
 }
 
@@ -294,9 +277,10 @@ pub(super) fn check_type(headers: &HeaderMap, takes: &'static str) -> Result<(),
         .next()
         .unwrap_or_default()
         .trim();
-    match given.eq_ignore_ascii_case(takes) {
-        true => Ok(()),
-        false => Err(Problem::UnsupportedType { takes }),
+    if given.eq_ignore_ascii_case(takes) {
+        Ok(())
+    } else {
+        Err(Problem::UnsupportedType { takes })
     }
 }
 

@@ -9,9 +9,11 @@ use rollcall_core::meta::Switch;
 use rollcall_io::http::Urgency;
 
 use super::Role;
-use super::api::clients::Turn;
-use super::api::nacos::{Move, View};
-use super::endpoint::{Change, Endpoint};
+use super::endpoint::Endpoint::{Data, Discovery, Meta, Session};
+use super::endpoint::{
+    Change, DataEndpoint, DiscoveryEndpoint, Endpoint, MetaEndpoint, Move, SessionEndpoint, Turn,
+    View,
+};
 use super::reply::{Makes, Problem};
 
 /// One line of a table.
@@ -71,13 +73,14 @@ pub(super) fn find(role: Role, method: &Method, path: &str) -> Result<Found, Pro
             allowed.push("HEAD");
         }
     }
-    match allowed.is_empty() {
-        true => Err(Problem::NotFound {
+    if allowed.is_empty() {
+        Err(Problem::NotFound {
             path: path.to_owned(),
-        }),
-        false => Err(Problem::MethodNotAllowed {
+        })
+    } else {
+        Err(Problem::MethodNotAllowed {
             allow: allowed.join(", "),
-        }),
+        })
     }
 }
 
@@ -87,11 +90,13 @@ fn capture<'a>(pattern: &str, path: &'a str) -> Option<&'a str> {
     let mut segments = path.split('/');
     for expected in pattern.split('/') {
         let segment = segments.next()?;
-        match expected.starts_with('{') {
-            true if segment.is_empty() => return None,
-            true => captured = segment,
-            false if expected != segment => return None,
-            false => (),
+        if expected.starts_with('{') {
+            if segment.is_empty() {
+                return None;
+            }
+            captured = segment;
+        } else if expected != segment {
+            return None;
         }
     }
     segments.next().is_none().then_some(captured)
@@ -271,7 +276,7 @@ static NACOS: &[Route] = &[
 ];
 
 const fn view(path: &'static str, view: View) -> Route {
-    get(path, Makes::Json, Endpoint::Nacos(view))
+    get(path, Makes::Json, Session(SessionEndpoint::Nacos(view)))
 }
 
 const fn away(method: Method, path: &'static str, which: Move) -> Route {
@@ -290,31 +295,35 @@ pub(crate) fn is_for_operators(path: &str) -> bool {
 }
 
 static SESSION: &[Route] = &[
-    vital("/api/servers/query", Makes::Text, Endpoint::Servers),
+    vital(
+        "/api/servers/query",
+        Makes::Text,
+        Discovery(DiscoveryEndpoint::Servers),
+    ),
     vital(
         "/api/servers/query.json",
         Makes::Json,
-        Endpoint::ServersJson,
+        Discovery(DiscoveryEndpoint::ServersJson),
     ),
     vital(
         "/api/servers/queryWithWeight",
         Makes::Text,
-        Endpoint::ServersWithWeight,
+        Discovery(DiscoveryEndpoint::ServersWithWeight),
     ),
     vital(
         "/api/servers/dataCenter",
         Makes::Json,
-        Endpoint::ServersOfDataCenter,
+        Discovery(DiscoveryEndpoint::ServersOfDataCenter),
     ),
     vital(
         "/api/servers/alive",
         Makes::Anything,
-        Endpoint::ServersAlive,
+        Discovery(DiscoveryEndpoint::ServersAlive),
     ),
     vital(
         "/api/servers/connectionNum",
         Makes::Text,
-        Endpoint::ConnectionNumber,
+        Discovery(DiscoveryEndpoint::ConnectionNumber),
     ),
     change(
         Method::POST,
@@ -365,94 +374,121 @@ static SESSION: &[Route] = &[
         Makes::Json,
         Endpoint::ClientsOffQuery,
     ),
-    get("/digest/data/count", Makes::Either, Endpoint::SessionCount),
+    get(
+        "/digest/data/count",
+        Makes::Either,
+        Session(SessionEndpoint::Count),
+    ),
     get(
         "/digest/data/queryPublisher",
         Makes::Json,
-        Endpoint::SessionPublishers,
+        Session(SessionEndpoint::Publishers),
     ),
     get(
         "/digest/data/zone/queryPublisher",
         Makes::Json,
-        Endpoint::SessionPublishers,
+        Session(SessionEndpoint::Publishers),
     ),
     get(
         "/digest/pushSwitch",
         Makes::Json,
-        Endpoint::SessionPushSwitch,
+        Session(SessionEndpoint::PushSwitch),
     ),
     get(
         "/digest/getDataInfoIdList",
         Makes::Json,
-        Endpoint::SessionIds,
+        Session(SessionEndpoint::Ids),
     ),
     get(
         "/digest/checkSumDataInfoIdList",
         Makes::Json,
-        Endpoint::SessionIdsChecksum,
+        Session(SessionEndpoint::IdsChecksum),
     ),
     get(
         "/digest/{type}/getDataInfoIdListGroupByCount",
         Makes::Json,
-        Endpoint::SessionIdsByCount,
+        Session(SessionEndpoint::IdsByCount),
     ),
     get(
         "/digest/{type}/data/query",
         Makes::Json,
-        Endpoint::RegistrationsById,
+        Session(SessionEndpoint::RegistrationsById),
     ),
     ask(
         "/digest/{type}/connect/query",
-        Endpoint::RegistrationsByConnection,
+        Session(SessionEndpoint::RegistrationsByConnection),
     ),
     get(
         "/digest/{type}/serverList/query",
         Makes::Json,
-        Endpoint::SessionServerList,
+        Session(SessionEndpoint::ServerList),
     ),
-    get("/connections/query", Makes::Json, Endpoint::Connections),
+    get(
+        "/connections/query",
+        Makes::Json,
+        Session(SessionEndpoint::Connections),
+    ),
     get(
         "/connections/details",
         Makes::Json,
-        Endpoint::ConnectionDetails,
+        Session(SessionEndpoint::ConnectionDetails),
     ),
 ];
 
 static DATA: &[Route] = &[
-    get("/digest/datum/query", Makes::Json, Endpoint::Datum),
-    ask("/digest/connect/query", Endpoint::StoredByConnection),
-    get("/digest/datum/count", Makes::Either, Endpoint::DatumCount),
+    get(
+        "/digest/datum/query",
+        Makes::Json,
+        Data(DataEndpoint::Datum),
+    ),
+    ask(
+        "/digest/connect/query",
+        Data(DataEndpoint::StoredByConnection),
+    ),
+    get(
+        "/digest/datum/count",
+        Makes::Either,
+        Data(DataEndpoint::DatumCount),
+    ),
     get(
         "/digest/datum/getDataInfoIdList",
         Makes::Json,
-        Endpoint::DatumIds,
+        Data(DataEndpoint::DatumIds),
     ),
     get(
         "/digest/{type}/serverList/query",
         Makes::Json,
-        Endpoint::DataServerList,
+        Data(DataEndpoint::ServerList),
     ),
     get(
         "/datum/api/getDatumSizes",
         Makes::Json,
-        Endpoint::DatumSizes,
+        Data(DataEndpoint::DatumSizes),
     ),
     get(
         "/datum/api/summary/query",
         Makes::Json,
-        Endpoint::DatumSummary,
+        Data(DataEndpoint::DatumSummary),
     ),
 ];
 
 const RENEW_SWITCHES: &[Switch] = &[Switch::SessionRenew, Switch::DatumExpire];
 
 static META: &[Route] = &[
-    get("/digest/{type}/node/query", Makes::Json, Endpoint::Nodes),
-    get("/manage/queryPeer", Makes::Json, Endpoint::Peers),
+    get(
+        "/digest/{type}/node/query",
+        Makes::Json,
+        Meta(MetaEndpoint::Nodes),
+    ),
+    get("/manage/queryPeer", Makes::Json, Meta(MetaEndpoint::Peers)),
     change(Method::POST, "/manage/changePeer", Change::SetPeers),
     change(Method::POST, "/manage/resetPeer", Change::ResetPeers),
     change(Method::POST, "/manage/removePeer", Change::RemovePeers),
-    get("/digest/pushSwitch", Makes::Json, Endpoint::MetaPushSwitch),
+    get(
+        "/digest/pushSwitch",
+        Makes::Json,
+        Meta(MetaEndpoint::PushSwitch),
+    ),
     // "open" opens the switch that stops pushing.
     change(
         Method::GET,
@@ -464,7 +500,11 @@ static META: &[Route] = &[
         "/stopPushDataSwitch/close",
         Change::Turn(&[Switch::StopPush], false),
     ),
-    get("/renewSwitch/get", Makes::Json, Endpoint::RenewSwitches),
+    get(
+        "/renewSwitch/get",
+        Makes::Json,
+        Meta(MetaEndpoint::RenewSwitches),
+    ),
     change(
         Method::GET,
         "/renewSwitch/enable",
@@ -495,11 +535,15 @@ static META: &[Route] = &[
         "/renewSwitch/data/disable",
         Change::Turn(&[Switch::DatumExpire], false),
     ),
-    ask("/decisionMode", Endpoint::DecisionMode),
+    ask("/decisionMode", Meta(MetaEndpoint::DecisionMode)),
     change(Method::POST, "/blacklist/update", Change::Blacklist),
     change(Method::POST, "/persistentData/put", Change::Put),
     change(Method::POST, "/persistentData/remove", Change::Remove),
-    get("/persistentData/query", Makes::Json, Endpoint::Provided),
+    get(
+        "/persistentData/query",
+        Makes::Json,
+        Meta(MetaEndpoint::Provided),
+    ),
     change(
         Method::POST,
         "/api/clientManager/clientOff",
@@ -520,9 +564,17 @@ static META: &[Route] = &[
         Makes::Json,
         Endpoint::ClientsOffQuery,
     ),
-    get("/datacenter/query", Makes::Json, Endpoint::DataCenter),
+    get(
+        "/datacenter/query",
+        Makes::Json,
+        Meta(MetaEndpoint::DataCenter),
+    ),
     change(Method::POST, "/shutdown/update", Change::Shutdown),
-    get("/shutdown/query", Makes::Json, Endpoint::ShutdownQuery),
+    get(
+        "/shutdown/query",
+        Makes::Json,
+        Meta(MetaEndpoint::ShutdownQuery),
+    ),
 ];
 
 #[cfg(test)]
@@ -539,7 +591,10 @@ mod tests {
     fn a_pattern_gives_what_stood_in_its_place() {
         let found = find(Role::Session, &Method::GET, "/digest/pub/data/query").expect("a route");
 
-        assert_eq!(found.route.endpoint, Endpoint::RegistrationsById);
+        assert_eq!(
+            found.route.endpoint,
+            Session(SessionEndpoint::RegistrationsById)
+        );
         assert_eq!(found.capture, "pub");
         assert_eq!(
             endpoint(Role::Session, &Method::GET, "/digest//data/query"),

@@ -3,35 +3,23 @@
 //! Rows are in order. What is among the first of all is among the first of each node that has it, so whoever asked puts the answers together and
 //! needs no more.
 
+pub(super) mod busiest;
+pub(super) mod connections;
+pub(super) mod load;
+pub(super) mod service;
+pub(super) mod services;
+
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use rollcall_core::limits;
-use rollcall_core::model::names::{DataInfoId, Name};
+use rollcall_core::model::names::Name;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::console::connections::{self, Wanted};
-use super::console::service;
-use super::console::services::{self, Search};
-use crate::admin::{Digest, Load, Node, Unanswered, busiest_here, followed_here};
-
-/// What is asked.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Survey {
-    /// Which services there are.
-    Services(Search),
-    /// Who publishes one, and who subscribes to it.
-    Service(DataInfoId),
-    /// Who is connected.
-    Connections(Wanted),
-    /// Which services change most, with this in their names.
-    Busiest(String),
-    /// How many clients subscribe to each of these.
-    Followed(Vec<DataInfoId>),
-    /// How busy its cores are.
-    Load,
-}
+use super::node::{Node, Unanswered};
+use super::peer_query::{Digest, Survey};
+use load::Load;
 
 /// What this node has to say to it, as JSON; nothing if not all of its cores do.
 pub(crate) async fn answer(node: &dyn Node, survey: &Survey) -> Option<Vec<u8>> {
@@ -41,8 +29,8 @@ pub(crate) async fn answer(node: &dyn Node, survey: &Survey) -> Option<Vec<u8>> 
         Survey::Connections(wanted) => {
             serde_json::to_vec(&connections::here(node, wanted).await.ok()?)
         }
-        Survey::Busiest(named) => serde_json::to_vec(&busiest_here(node, named).await.ok()?),
-        Survey::Followed(of) => serde_json::to_vec(&followed_here(node, of).await.ok()?),
+        Survey::Busiest(named) => serde_json::to_vec(&busiest::here(node, named).await.ok()?),
+        Survey::Followed(of) => serde_json::to_vec(&busiest::followed_here(node, of).await.ok()?),
         Survey::Load => serde_json::to_vec(&Load::here(node).await.ok()?),
     };
     json.ok()

@@ -13,6 +13,7 @@ mod session;
 
 use std::net::SocketAddr;
 use std::pin::pin;
+use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
@@ -22,9 +23,11 @@ use rollcall_core::meta::{OffClient, Side};
 use rollcall_core::model::clients::Clients;
 use rollcall_core::model::names::CoreId;
 use rollcall_core::query::Order;
+use rollcall_io::http::{Admitted, Request, Service};
 use serde_json::{Value, json};
 
 use super::fake::{self, CLIENT, FakeCore, FakeNode};
+use super::server::Door;
 use super::*;
 
 const SESSION: Role = Role::Session;
@@ -122,6 +125,7 @@ impl Port {
             admin: Rc::clone(&self.admin),
             role: self.role,
             to_clients: None,
+            is_client_path: crate::session::http::is_plain,
         };
         let response = match door.admit(&request.head, self.peer) {
             Ok(Admitted::Here { known, .. }) => now(door.answer(known, request)),

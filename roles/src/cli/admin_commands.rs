@@ -125,7 +125,8 @@ impl Door {
     pub fn add_key(
         &self,
         name: &str,
-        (publish, subscribe): (&str, &str),
+        publish: &str,
+        subscribe: &str,
         may: Power,
         anyway: bool,
     ) -> Result<String, StatusError> {
@@ -147,9 +148,10 @@ impl Door {
     pub fn keys(&self) -> Result<String, StatusError> {
         let json = self.ask("GET", "/api/access", "")?;
         let keys: Vec<Value> = self.parse(&json)?;
-        match keys.iter().all(|key| key["accessKey"].is_string()) {
-            true => Ok(json),
-            false => Err(self.unexpected("not a list of access keys")),
+        if keys.iter().all(|key| key["accessKey"].is_string()) {
+            Ok(json)
+        } else {
+            Err(self.unexpected("not a list of access keys"))
         }
     }
 
@@ -191,9 +193,10 @@ impl Door {
     /// What operators have set, as JSON.
     pub fn back_up(&self) -> Result<String, StatusError> {
         let json = self.ask("GET", BACKUP, "")?;
-        match self.parse::<Backup>(&json)?.contains_key("values") {
-            true => Ok(json),
-            false => Err(self.unexpected("not a backup")),
+        if self.parse::<Backup>(&json)?.contains_key("values") {
+            Ok(json)
+        } else {
+            Err(self.unexpected("not a backup"))
         }
     }
 

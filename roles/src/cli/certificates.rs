@@ -4,10 +4,10 @@
 //! know them by it. So nobody who was let in as a client can pass for a node.
 
 use std::fs::{self, OpenOptions};
+use std::io;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::{fmt, io};
 
 use clap::ValueEnum;
 use rcgen::{
@@ -61,31 +61,18 @@ const NODES: &str = "nodes-ca";
 const CLIENTS: &str = "clients-ca";
 
 /// Why there is no certificate.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum CertificateError {
     /// A file cannot be read or written.
+    #[error("{path}: {1}", path = .0.display())]
     File(PathBuf, io::Error),
     /// There are authorities already, on which others rely.
+    #[error("{} already exists; use `rollcall tls sign` to issue more certificates, or --folder to choose another directory", .0.display())]
     Exists(PathBuf),
     /// What is asked for makes no certificate.
+    #[error("{0}")]
     Unfit(String),
 }
-
-impl fmt::Display for CertificateError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::File(path, error) => write!(f, "{}: {error}", path.display()),
-            Self::Exists(path) => write!(
-                f,
-                "{} already exists; use `rollcall tls sign` to issue more certificates, or --folder to choose another directory",
-                path.display()
-            ),
-            Self::Unfit(why) => f.write_str(why),
-        }
-    }
-}
-
-impl std::error::Error for CertificateError {}
 
 impl From<rcgen::Error> for CertificateError {
     fn from(error: rcgen::Error) -> Self {

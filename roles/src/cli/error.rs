@@ -1,64 +1,56 @@
 //! Why the program ends, and the code it ends with.
 
-use std::fmt;
 use std::path::PathBuf;
-use std::process::ExitCode;
 
 use crate::cli::certificates::CertificateError;
 use crate::cli::journal::JournalError;
 use crate::cli::status::StatusError;
 use crate::config::ConfigErrors;
 use crate::node::StartError;
+use crate::runtime::exit::Exit;
 use crate::runtime::host::HostError;
 
-/// What the shell and systemd are told, after `sysexits.h`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Exit {
-    /// What was to be verified is not as it must be.
-    Damaged = 1,
-    /// Bad usage or configuration: the same start will fail again.
-    Usage = 64,
-    /// This host cannot run it as it is: a port is taken, the kernel forbids io_uring, a limit is too low.
-    Unavailable = 69,
-    /// A fault of the program.
-    Internal = 70,
-}
-
-impl From<Exit> for ExitCode {
-    fn from(exit: Exit) -> Self {
-        // The discriminants are the codes.
-        Self::from(exit as u8)
-    }
-}
-
 /// Why the program ends early.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The command line is wrong.
+    #[error("{}", usage_line(.0))]
     Usage(clap::Error),
     /// A command group was given without a subcommand; this is its help.
+    #[error("{0}")]
     NoSubcommand(String),
     /// The configuration is wrong.
-    Config(ConfigErrors),
+    #[error(transparent)]
+    Config(#[from] ConfigErrors),
     /// The host lacks something.
-    Host(HostError),
+    #[error(transparent)]
+    Host(#[from] HostError),
     /// The node did not start.
-    Start(StartError),
+    #[error(transparent)]
+    Start(#[from] StartError),
     /// Logging did not start.
+    #[error("cannot start the log thread: {0}")]
     Log(std::io::Error),
     /// There is no journal to tell of.
-    Journal(JournalError),
+    #[error(transparent)]
+    Journal(#[from] JournalError),
     /// The journal that was to be verified is damaged in so many places.
+    #[error("journal verification failed; damaged regions: {0}")]
     Damaged(usize),
     /// The cluster has no status.
-    Status(StatusError),
+    #[error(transparent)]
+    Status(#[from] StatusError),
     /// The cluster is not as it must be.
+    #[error("{}", .0.join("\n"))]
     Unwell(Vec<String>),
     /// No certificate was made.
-    Certificate(CertificateError),
+    #[error(transparent)]
+    Certificate(#[from] CertificateError),
     /// A file or directory named on the command line cannot be written.
+    #[error("cannot write {path}: {1}", path = .0.display())]
     File(PathBuf, std::io::Error),
     /// Standard output cannot be written.
+    #[error("cannot write to standard output: {0}")]
     Output(std::io::Error),
 }
 
@@ -81,70 +73,9 @@ impl Error {
     }
 }
 
-impl fmt::Display for Error {
-    /// One line per fault.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Usage(error) => f.write_str(&usage_line(error)),
-            Self::NoSubcommand(help) => f.write_str(help),
-            Self::File(path, error) => write!(f, "cannot write {}: {error}", path.display()),
-            Self::Config(errors) => errors.fmt(f),
-            Self::Host(error) => error.fmt(f),
-            Self::Start(error) => error.fmt(f),
-            Self::Log(error) => write!(f, "cannot start the log thread: {error}"),
-            Self::Journal(error) => error.fmt(f),
-            Self::Damaged(places) => {
-                write!(f, "journal verification failed; damaged regions: {places}")
-            }
-            Self::Status(error) => error.fmt(f),
-            Self::Unwell(faults) => f.write_str(&faults.join("\n")),
-            Self::Certificate(error) => error.fmt(f),
-            Self::Output(error) => write!(f, "cannot write to standard output: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for Error {}
-
 impl From<clap::Error> for Error {
     fn from(error: clap::Error) -> Self {
         Self::Usage(error)
-    }
-}
-
-impl From<ConfigErrors> for Error {
-    fn from(errors: ConfigErrors) -> Self {
-        Self::Config(errors)
-    }
-}
-
-impl From<HostError> for Error {
-    fn from(error: HostError) -> Self {
-        Self::Host(error)
-    }
-}
-
-impl From<JournalError> for Error {
-    fn from(error: JournalError) -> Self {
-        Self::Journal(error)
-    }
-}
-
-impl From<StatusError> for Error {
-    fn from(error: StatusError) -> Self {
-        Self::Status(error)
-    }
-}
-
-impl From<CertificateError> for Error {
-    fn from(error: CertificateError) -> Self {
-        Self::Certificate(error)
-    }
-}
-
-impl From<StartError> for Error {
-    fn from(error: StartError) -> Self {
-        Self::Start(error)
     }
 }
 

@@ -8,8 +8,8 @@ use serde::Deserialize;
 use crate::cli::admin_commands::escaped;
 use crate::cli::args::ServiceName;
 use crate::cli::status::StatusError;
-use crate::cli::table::{Table, printable};
-use crate::runtime::admin_client::Door;
+use crate::cli::table::Table;
+use crate::runtime::admin_client::{Door, printable};
 
 /// What is registered, by kind.
 #[derive(Deserialize)]

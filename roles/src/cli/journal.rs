@@ -7,7 +7,6 @@ mod report;
 #[cfg(test)]
 mod tests;
 
-use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -83,17 +82,22 @@ struct Fault {
 }
 
 /// Why there is nothing to tell.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum JournalError {
     /// No journal is there.
+    #[error("{}: no journal found; give the data directory of a node", .0.display())]
     Nothing(PathBuf),
     /// The file system says no.
+    #[error("cannot read {path}: {1}", path = .0.display())]
     Unreadable(PathBuf, io::Error),
     /// The same, of a file of a shard.
+    #[error("{0}")]
     Disk(DiskError),
     /// A newer build wrote it.
+    #[error("{path}: {1}", path = .0.display())]
     Newer(PathBuf, ManifestError),
     /// The node replaces files faster than they are read.
+    #[error("{}: the journal changed during each of {READS_MAX} reads; retry when the node is less busy", .0.display())]
     Changing(PathBuf),
 }
 
@@ -383,25 +387,3 @@ impl From<DiskError> for JournalError {
         Self::Disk(error)
     }
 }
-
-impl fmt::Display for JournalError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Nothing(path) => write!(
-                f,
-                "{}: no journal found; give the data directory of a node",
-                path.display()
-            ),
-            Self::Unreadable(path, error) => write!(f, "cannot read {}: {error}", path.display()),
-            Self::Disk(error) => error.fmt(f),
-            Self::Newer(path, error) => write!(f, "{}: {error}", path.display()),
-            Self::Changing(path) => write!(
-                f,
-                "{}: the journal changed during each of {READS_MAX} reads; retry when the node is less busy",
-                path.display()
-            ),
-        }
-    }
-}
-
-impl std::error::Error for JournalError {}

@@ -2,55 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::io;
 
 use serde::Deserialize;
 
-use crate::cli::table::{Table, printable};
-use crate::runtime::admin_client::Door;
+use crate::cli::table::Table;
+use crate::runtime::admin_client::{Door, printable};
 
-/// Why a request to a node failed.
-#[derive(Debug)]
-pub enum StatusError {
-    /// No response came from this address.
-    Unreached(String, io::Error),
-    /// The peer at this address is not a node, or runs an incompatible version.
-    NotANode(String, String),
-    /// The node cannot serve the request for now, or its response broke off.
-    Unavailable(String),
-    /// The node refused the request.
-    Refused(String),
-}
-
-impl StatusError {
-    /// Whether this is how a node fails while it restarts. Commands that run until they are stopped retry such a request.
-    pub(crate) fn is_transient(&self) -> bool {
-        matches!(self, Self::Unreached(..) | Self::Unavailable(_))
-    }
-
-    /// The same failure, with what it means for a command of several steps.
-    pub(crate) fn with_consequence(&self, consequence: &str) -> Self {
-        Self::Refused(format!("{self}\n{consequence}"))
-    }
-}
-
-impl fmt::Display for StatusError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreached(at, error) => write!(
-                f,
-                "cannot reach {at}: {error}; check that the node is running and that --http names its HTTP port"
-            ),
-            Self::NotANode(at, why) => write!(
-                f,
-                "unexpected response from {at} ({why}); check that --http names an HTTP port of a Rollcall node of this version"
-            ),
-            Self::Unavailable(why) | Self::Refused(why) => f.write_str(why),
-        }
-    }
-}
-
-impl std::error::Error for StatusError {}
+pub use crate::runtime::admin_client::Error as StatusError;
 
 /// What a node tells.
 #[derive(Debug, Deserialize)]
@@ -263,10 +221,12 @@ impl Status {
     /// Whether a node leads the meta nodes, is one of them, or neither.
     pub(crate) fn part_in_raft(&self, node: &Node) -> &'static str {
         let voters = self.raft.iter().flat_map(|raft| &raft.voters);
-        match voters.into_iter().any(|id| *id == node.id) {
-            _ if node.leads => "leader",
-            true => "voter",
-            false => "-",
+        if node.leads {
+            "leader"
+        } else if voters.into_iter().any(|id| *id == node.id) {
+            "voter"
+        } else {
+            "-"
         }
     }
 
@@ -374,9 +334,10 @@ impl Status {
             self.part_in_raft(node).to_owned(),
             node.address.clone(),
             node.clients_at.clone().unwrap_or_default(),
-            match node.slots.as_ref().is_some_and(|held| held.leaving) {
-                true => format!("{} (draining)", held(|held| held.owned)),
-                false => held(|held| held.owned),
+            if node.slots.as_ref().is_some_and(|held| held.leaving) {
+                format!("{} (draining)", held(|held| held.owned))
+            } else {
+                held(|held| held.owned)
             },
             held(|held| held.copied),
             count(|counts| counts.clients),

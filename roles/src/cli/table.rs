@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::runtime::admin_client::printable;
+
 /// A longer cell is printed whole but does not widen its column. Clients choose these texts, and `format!` panics on a width above 65,535.
 const ALIGNED_CHARS_MAX: usize = 1_000;
 
@@ -37,18 +39,6 @@ impl<const COLUMNS: usize> fmt::Display for Table<COLUMNS> {
         }
         Ok(())
     }
-}
-
-/// Text from a peer with its control characters escaped, so that it stays on one line and cannot drive the terminal.
-pub(crate) fn printable(text: &str) -> String {
-    let mut printable = String::with_capacity(text.len());
-    for letter in text.chars() {
-        match letter.is_control() {
-            true => printable.extend(letter.escape_default()),
-            false => printable.push(letter),
-        }
-    }
-    printable
 }
 
 #[cfg(test)]

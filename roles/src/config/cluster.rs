@@ -17,7 +17,6 @@ use super::centers::DataCenters;
 use super::listen::Listen;
 use super::node::{NodeConfig, WireName};
 use super::settings::Settings;
-use super::tls::Demand;
 use super::{ADDRESS, items};
 
 /// Where nodes speak to each other unless they are told otherwise.
@@ -139,7 +138,7 @@ impl ClusterConfig {
     }
 
     /// Refuses what does not go together, with what to do about it. `links` says what is demanded of other nodes, and whether whoever comes is one.
-    pub(super) fn check(&self, node: &NodeConfig, links: (Demand, bool), settings: &mut Settings) {
+    pub(super) fn check(&self, node: &NodeConfig, links_authorized: bool, settings: &mut Settings) {
         let own = &*node.data_center;
         if self
             .data_centers
@@ -167,7 +166,7 @@ impl ClusterConfig {
             self.nowhere_to_dial(),
             self.hidden(),
             self.no_name(),
-            self.no_secret(links),
+            self.no_secret(links_authorized),
             self.not_in_the_list(node),
         ];
         faults
@@ -217,8 +216,8 @@ impl ClusterConfig {
         })
     }
 
-    fn no_secret(&self, (demand, is_open): (Demand, bool)) -> Option<String> {
-        let knows = self.secret_file.is_some() || demand == Demand::Require || is_open;
+    fn no_secret(&self, links_authorized: bool) -> Option<String> {
+        let knows = self.secret_file.is_some() || links_authorized;
         (self.leaves_this_host() && !knows).then(|| {
             "a cluster with non-loopback addresses needs authentication: set [cluster] secret_file (--cluster-secret-file) with the same secret \
              on all nodes, or [tls] links = \"require\"; to let any peer join instead, add \"links\" to [access] open"

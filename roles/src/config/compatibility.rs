@@ -65,9 +65,10 @@ impl Config {
             )
         });
         let deprecated = self.admin.allow_unauthenticated_admin.map(|is_allowed| {
-            let advice = match is_allowed {
-                true => "set [admin] token instead, or add \"http\" to [access] open",
-                false => "remove it; false is the default",
+            let advice = if is_allowed {
+                "set [admin] token instead, or add \"http\" to [access] open"
+            } else {
+                "remove it; false is the default"
             };
             format!("[admin] allow_unauthenticated_admin is deprecated: {advice}")
         });

@@ -21,9 +21,10 @@ impl fmt::Display for ConfigErrors {
 impl std::error::Error for ConfigErrors {}
 
 /// One thing wrong with a configuration.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// The file cannot be read.
+    #[error("config {file}: cannot be read: {reason}")]
     Unreadable {
         /// The file as it was named.
         file: String,
@@ -31,6 +32,7 @@ pub enum ConfigError {
         reason: String,
     },
     /// The file is not TOML.
+    #[error("config {file}: line {line}: {reason}")]
     Syntax {
         /// The file as it was named.
         file: String,
@@ -40,6 +42,7 @@ pub enum ConfigError {
         reason: String,
     },
     /// No such section.
+    #[error("config {place}: unknown section; did you mean [{nearest}]?")]
     UnknownSection {
         /// Where it was said.
         place: Place,
@@ -47,6 +50,7 @@ pub enum ConfigError {
         nearest: &'static str,
     },
     /// No such key.
+    #[error("config {place}: unknown key; did you mean {nearest}?")]
     UnknownKey {
         /// Where it was said.
         place: Place,
@@ -54,6 +58,7 @@ pub enum ConfigError {
         nearest: String,
     },
     /// A value that the key cannot have.
+    #[error("config {place} = {}: {problem}", .value.escape_debug())]
     Value {
         /// Where it was said.
         place: Place,
@@ -63,37 +68,8 @@ pub enum ConfigError {
         problem: String,
     },
     /// Values that do not go together.
+    #[error("config: {0}")]
     Clash(String),
-}
-
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreadable { file, reason } => {
-                write!(f, "config {file}: cannot be read: {reason}")
-            }
-            Self::Syntax { file, line, reason } => {
-                write!(f, "config {file}: line {line}: {reason}")
-            }
-            Self::UnknownSection { place, nearest } => {
-                write!(
-                    f,
-                    "config {place}: unknown section; did you mean [{nearest}]?"
-                )
-            }
-            Self::UnknownKey { place, nearest } => {
-                write!(f, "config {place}: unknown key; did you mean {nearest}?")
-            }
-            Self::Value {
-                place,
-                value,
-                problem,
-            } => {
-                write!(f, "config {place} = {}: {problem}", value.escape_debug())
-            }
-            Self::Clash(problem) => write!(f, "config: {problem}"),
-        }
-    }
 }
 
 /// Where something was said.

@@ -55,10 +55,7 @@ impl TlsConfig {
         let section = "tls";
         let certificate: Option<PathBuf> = settings.parsed_if_said(section, "certificate", FILE);
         let authority: Option<PathBuf> = settings.parsed_if_said(section, "authority", FILE);
-        let usual = |has_all| match has_all {
-            true => Demand::Accept,
-            false => Demand::Off,
-        };
+        let usual = |has_all| if has_all { Demand::Accept } else { Demand::Off };
         let is_shown = certificate.is_some();
         let is_known = is_shown && authority.is_some();
         let mut demand = |key, has_all| settings.parsed(section, key, usual(has_all), DEMAND);

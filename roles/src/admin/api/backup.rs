@@ -5,10 +5,10 @@ use rollcall_core::model::names::DataInfoId;
 use rollcall_io::http::Response;
 use serde::{Deserialize, Serialize};
 
-use super::meta;
+use super::{Asked, meta};
 use crate::admin::node::{Node, Proposed};
+use crate::admin::params;
 use crate::admin::reply::{self, Problem};
-use crate::admin::{Asked, params};
 
 /// All that operators have set. Switches, the blacklist and the number of copies are values, too.
 #[derive(Default, Serialize, Deserialize)]

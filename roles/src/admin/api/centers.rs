@@ -10,10 +10,10 @@ use rollcall_io::executor::rt;
 use rollcall_io::http::Response;
 use serde_json::json;
 
-use super::meta;
+use super::{Asked, meta};
 use crate::admin::node::{Node, NotProposed};
 use crate::admin::reply::Problem;
-use crate::admin::{Asked, params, reply};
+use crate::admin::{params, reply};
 use crate::config::center_server;
 
 /// How long a center waits that the cluster could not be told of.
@@ -98,15 +98,16 @@ pub(in crate::admin) async fn remove(node: &dyn Node, asked: &Asked) -> Result<R
 pub(in crate::admin) fn name(asked: &Asked) -> Result<&str, Problem> {
     let name = asked.params.required("name")?;
     let is_plain = !name.contains(|c: char| c.is_whitespace() || c.is_control());
-    match is_plain && name.len() <= limits::NAME_BYTES_MAX {
-        true => Ok(name),
-        false => Err(Problem::Parameter {
+    if is_plain && name.len() <= limits::NAME_BYTES_MAX {
+        Ok(name)
+    } else {
+        Err(Problem::Parameter {
             name: "name",
             why: format!(
                 "must be at most {} bytes long and contain no whitespace",
                 limits::NAME_BYTES_MAX
             ),
-        }),
+        })
     }
 }
 

@@ -14,18 +14,11 @@ use rollcall_io::http::Response;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::discovery;
-use crate::admin::Asked;
+use super::{Asked, discovery};
+use crate::admin::endpoint::Turn;
 use crate::admin::node::{Node, Proposed};
 use crate::admin::params::{self, Params};
 use crate::admin::reply::{self, Came, Outcome, OutcomeWith, Problem};
-
-/// Off or on again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::admin) enum Turn {
-    Off,
-    On,
-}
 
 /// `/api/clients/off` and `/on` with `{"connectIds":[…]}`, each `"ip:port"` or the object of 6.x.
 ///
@@ -141,9 +134,10 @@ impl Named {
 }
 
 fn taking_off(clients: Vec<OffApp>) -> MetaCommand {
-    match clients.iter().any(|it| it.app.is_some()) {
-        true => MetaCommand::AppsOff(clients),
-        false => MetaCommand::ClientsOff(clients.into_iter().map(|it| it.client).collect()),
+    if clients.iter().any(|it| it.app.is_some()) {
+        MetaCommand::AppsOff(clients)
+    } else {
+        MetaCommand::ClientsOff(clients.into_iter().map(|it| it.client).collect())
     }
 }
 

@@ -11,10 +11,10 @@ use rollcall_core::query::Counts;
 use rollcall_io::http::Response;
 use serde_json::{Value, json};
 
-use super::meta;
+use super::{Asked, meta};
 use crate::admin::node::{ClusterFacts, Node};
 use crate::admin::reply::Problem;
-use crate::admin::{Asked, gather, params, reply};
+use crate::admin::{gather, params, reply};
 use crate::config::COPIES;
 
 /// `/api/cluster`: the nodes, who leads, what each serves as far as it says. Ids are texts, as they have more digits than some readers keep.
@@ -127,16 +127,17 @@ fn remember(node: &dyn Node, meant: NodeId, is_drained: bool) -> Option<MetaComm
     }
     let data_info_id = drained::id(meant);
     let version = meta::next_version(node, &data_info_id);
-    Some(match is_drained {
-        true => MetaCommand::Put {
+    Some(if is_drained {
+        MetaCommand::Put {
             data_info_id,
             version,
             value: "true".into(),
-        },
-        false => MetaCommand::Remove {
+        }
+    } else {
+        MetaCommand::Remove {
             data_info_id,
             version,
-        },
+        }
     })
 }
 

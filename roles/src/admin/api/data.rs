@@ -5,21 +5,21 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use rollcall_core::cluster::slots::Row;
 use rollcall_core::limits;
-use rollcall_core::model::names::{CoreId, DataInfoId};
+use rollcall_core::model::names::DataInfoId;
 use rollcall_core::model::publisher::Publisher;
-use rollcall_core::query::{
-    Answer, Cursor, DatumRow, HeldPublisher, PublisherRow, Query, Selection,
-};
+use rollcall_core::query::{Cursor, DatumRow, HeldPublisher, PublisherRow, Query, Selection};
 use rollcall_io::http::Response;
 use serde_json::{Value, json};
 
 use super::session::{declared, role_of};
-use super::{digests, discovery, json as shape};
+use super::{Asked, discovery, json as shape};
 use crate::admin::gather::{self, Out};
-use crate::admin::node::{Node, Unanswered};
+use crate::admin::node::{Node, Unanswered, label};
+use crate::admin::params;
+use crate::admin::peer_query::Digest;
 use crate::admin::reply::{self, Problem};
-use crate::admin::{Asked, params};
 
 /// `/digest/datum/query?dataId=&group=&instanceId=&dataCenter=`: the datum with all its publishers.
 pub(in crate::admin) async fn datum(
@@ -34,15 +34,45 @@ pub(in crate::admin) async fn datum(
         return Ok(reply::json(&json!({ other: null })));
     }
     if let (Some((_, row)), Some(cluster)) = (node.slot_of(&id), node.cluster())
-        && !digests::is_here(&row, cluster.node)
+        && row.holders().all(|holder| holder != cluster.node)
     {
-        return digests::datum_elsewhere(&**node, &id, &row, asked.sees_ids()).await;
+        return datum_elsewhere(&**node, &id, &row, asked.sees_ids()).await;
     }
-    match (find(&**node, &id).await?, wanted) {
+    match (gather::find_datum(&**node, &id).await?, wanted) {
         (Some(datum), _) => write_datum(node, own, datum, asked.sees_ids()).await,
         (None, Some(wanted)) => Ok(reply::json(&json!({ wanted: null }))),
         (None, None) => Ok(reply::json(&json!({}))),
     }
+}
+
+/// A datum that lies on other nodes, as the first of them tells it that answers.
+async fn datum_elsewhere(
+    node: &dyn Node,
+    id: &DataInfoId,
+    row: &Row,
+    shows_ids: bool,
+) -> Result<Response, Problem> {
+    for holder in row.holders() {
+        let Some(told) = node.digest_of(holder, Digest::Datum(id.clone())).await else {
+            continue;
+        };
+        if shows_ids {
+            return Ok(reply::typed(reply::JSON, told));
+        }
+        if let Ok(mut datum) = serde_json::from_slice(&told) {
+            shape::veil(&mut datum);
+            return Ok(reply::json(&datum));
+        }
+    }
+    let nodes = node.cluster().map(|cluster| cluster.nodes);
+    let nodes = nodes.into_iter().flatten();
+    let has_it = nodes.filter(|it| row.holders().any(|holder| holder == it.id));
+    let has_it: Vec<_> = has_it.map(|it| label(&it)).collect();
+    let why = format!(
+        "no node that stores {id} is responding: {}",
+        has_it.join(", ")
+    );
+    Err(Problem::Unavailable { why })
 }
 
 /// A datum as this node has it.
@@ -51,23 +81,10 @@ pub(in crate::admin) async fn own_datum(
     id: &DataInfoId,
     shows_ids: bool,
 ) -> Result<Response, Problem> {
-    match find(&**node, id).await? {
+    match gather::find_datum(&**node, id).await? {
         Some(datum) => write_datum(node, node.facts().data_center, datum, shows_ids).await,
         None => Ok(reply::json(&json!({}))),
     }
-}
-
-/// Only one core has it.
-pub(crate) async fn find(node: &dyn Node, id: &DataInfoId) -> Result<Option<DatumRow>, Unanswered> {
-    for core in 0..node.facts().cores {
-        let query = Query::Datum {
-            data_info_id: id.clone(),
-        };
-        if let Answer::Datum(Some(datum)) = node.ask(CoreId(core), query).await? {
-            return Ok(Some(datum));
-        }
-    }
-    Ok(None)
 }
 
 /// The fields in the sequence of 5.4.2. The publishers are read after the version, so under change they may be newer.
@@ -198,9 +215,10 @@ async fn write_first<'a>(
 }
 
 /// Tests write as JSON what is beyond it, so there it is less.
-pub(in crate::admin) const GROUPED_BYTES_MAX: usize = match cfg!(test) {
-    true => 1 << 20,
-    false => limits::HTTP_GROUPED_BYTES_MAX,
+pub(in crate::admin) const GROUPED_BYTES_MAX: usize = if cfg!(test) {
+    1 << 20
+} else {
+    limits::HTTP_GROUPED_BYTES_MAX
 };
 
 /// Publishers by the connection that they came on.
@@ -264,9 +282,10 @@ fn weight(held: &HeldPublisher) -> usize {
 }
 
 fn with_port(ip: &str, port: &str) -> String {
-    match ip.contains(':') {
-        true => format!("[{ip}]:{port}"),
-        false => format!("{ip}:{port}"),
+    if ip.contains(':') {
+        format!("[{ip}]:{port}")
+    } else {
+        format!("{ip}:{port}")
     }
 }
 

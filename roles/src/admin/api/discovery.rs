@@ -11,7 +11,7 @@ pub(in crate::admin) use own::Warnings;
 use rollcall_io::host;
 use rollcall_io::http::{Request, Response};
 
-use crate::admin::Asked;
+use super::Asked;
 use crate::admin::gather;
 use crate::admin::node::{Facts, Node, Phase, Welcome};
 use crate::admin::reply::{JSON, Makes, Problem, check_accept, json, text, typed};
@@ -63,9 +63,10 @@ pub(in crate::admin) fn servers_of_data_center(
 /// `/api/servers/alive`: text, or what is wanted instead.
 pub(in crate::admin) fn alive(asked: &Asked) -> Response {
     let wants = |makes| check_accept(asked.headers(), makes).is_ok();
-    match !wants(Makes::Text) && wants(Makes::Json) {
-        true => typed(JSON, "OK"),
-        false => text("OK"),
+    if !wants(Makes::Text) && wants(Makes::Json) {
+        typed(JSON, "OK")
+    } else {
+        text("OK")
     }
 }
 
@@ -162,8 +163,9 @@ fn this(node: &dyn Node, facts: &Facts, asked: &Asked) -> Option<Server> {
 }
 
 fn with_port(host: &str, port: u16) -> String {
-    match host.contains(':') {
-        true => format!("[{host}]:{port}"),
-        false => format!("{host}:{port}"),
+    if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
     }
 }

@@ -9,6 +9,8 @@ use rollcall_core::query::{
 use serde::Serialize;
 use serde_json::Value;
 
+use crate::admin::params::canonical;
+
 /// A publisher, subscriber or watcher.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -225,11 +227,6 @@ pub(in crate::admin) fn connection(row: &ConnectionRow) -> Connection<'_> {
         subscribers: row.subscribers,
         watchers: row.configurators,
     }
-}
-
-/// An IPv4 client of an IPv6 socket as the IPv4 address that it is.
-pub(crate) fn canonical(address: SocketAddr) -> SocketAddr {
-    SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
 /// A string as Java serializes it: stream magic, type, length, modified UTF-8.

@@ -6,11 +6,11 @@ use rollcall_core::meta::MetaCommand;
 use rollcall_io::http::Response;
 use serde_json::json;
 
-use super::{centers, meta};
+use super::{Asked, centers, meta};
 use crate::admin::auth::access::Access;
 use crate::admin::node::Node;
 use crate::admin::reply::{OutcomeWith, Problem};
-use crate::admin::{Asked, gather, reply};
+use crate::admin::{gather, reply};
 
 /// `/api/access`.
 pub(in crate::admin) fn list(node: &dyn Node) -> Response {

@@ -10,9 +10,8 @@ use rollcall_io::http::Response;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use super::discovery;
 use super::json::Url;
-use crate::admin::Asked;
+use super::{Asked, discovery};
 use crate::admin::node::{Node, Proposed};
 use crate::admin::params::{self, Params};
 use crate::admin::reply::{self, Came, Outcome, OutcomeWith, Problem};

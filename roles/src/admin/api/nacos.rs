@@ -14,45 +14,14 @@ use rollcall_core::query::{
 use rollcall_io::http::Response;
 use serde_json::{Map, Value, json};
 
-use super::discovery;
-use super::json::canonical;
+use super::{Asked, discovery};
+use crate::admin::endpoint::{Move, View};
 use crate::admin::gather::{self, Out};
-use crate::admin::node::{Departure, Leaving, Node, Unanswered};
-use crate::admin::params::Params;
+use crate::admin::node::{Node, Unanswered};
+use crate::admin::params;
+use crate::admin::params::{Params, canonical};
 use crate::admin::reply::{Problem, text};
-use crate::admin::{Asked, params};
-
-/// What is to be seen.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::admin) enum View {
-    /// The connections of this node, with all that is known of each.
-    Current,
-    /// How many clients each node has.
-    Cluster,
-    /// The connections by name.
-    Clients,
-    /// One of them.
-    Client,
-    /// What it has registered.
-    PublishedBy,
-    /// What it follows.
-    SubscribedBy,
-    /// Who has registered instances of a service.
-    PublishersOf,
-    /// Who follows it.
-    SubscribersOf,
-}
-
-/// Which clients are to go to another node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::admin) enum Move {
-    /// As many as this node has above a number.
-    DownTo,
-    /// One.
-    One,
-    /// As many as this node has above its share.
-    ToShare,
-}
+use crate::runtime::messages::{Departure, Leaving};
 
 /// How much more than its share a node may have, where nothing is said.
 const LOADER_FACTOR: f64 = 0.1;

@@ -7,9 +7,9 @@ use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::dns::sought::{Found, Sought, look};
 use rollcall_core::query::{DatumRow, Query};
 
-use super::digests::Digest;
 use crate::admin::gather::{deadline, for_each};
 use crate::admin::node::{Node, Pending, Unanswered};
+use crate::admin::peer_query::Digest;
 
 /// Those of the whole cluster that have publishers, in the order of their names; nothing unless every node tells its own.
 pub(crate) async fn names(node: Rc<dyn Node>, of: DataInfoId) -> Option<Vec<String>> {

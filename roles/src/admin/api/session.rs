@@ -5,27 +5,21 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use rollcall_core::limits;
+use rollcall_core::meta::cluster::Node as Listed;
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::query::{
     ConfiguratorRow, ConnectionRow, DataInfoIdRow, PublisherRow, Query, Selection, SubscriberRow,
 };
 use rollcall_io::http::Response;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::Value;
 
-use super::{digests, discovery, json as shape};
+use super::{Asked, discovery, json as shape};
 use crate::admin::gather::{self, Out};
-use crate::admin::node::{Node, Roles, Unanswered};
+use crate::admin::node::{Node, Roles, Unanswered, label};
+use crate::admin::params;
+use crate::admin::peer_query::{Digest, Kinds};
 use crate::admin::reply::{JSON, Problem, json, text, typed, wants_text};
-use crate::admin::{Asked, params};
-
-/// Which kinds of registrations are asked for.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Kinds {
-    subscribers: bool,
-    watchers: bool,
-    publishers: bool,
-}
 
 impl Kinds {
     fn of(text: &str) -> Result<Self, Problem> {
@@ -54,11 +48,44 @@ pub(in crate::admin) async fn by_data_info_id(
 ) -> Result<Response, Problem> {
     let kinds = Kinds::of(&asked.capture)?;
     let id = params::data_info_id("dataInfoId", asked.params.required("dataInfoId")?)?;
-    let mut elsewhere = digests::registrations_elsewhere(&**node, kinds, &id).await?;
+    let mut elsewhere = registrations_elsewhere(&**node, kinds, &id).await?;
     if !asked.sees_ids() {
         elsewhere.iter_mut().for_each(shape::veil);
     }
     of_service(node, kinds, id, elsewhere, asked.sees_ids()).await
+}
+
+/// What each other session node has registered for a service.
+async fn registrations_elsewhere(
+    node: &dyn Node,
+    kinds: Kinds,
+    id: &DataInfoId,
+) -> Result<Vec<Value>, Unanswered> {
+    let Some(cluster) = node.cluster() else {
+        return Ok(Vec::new());
+    };
+    let others = cluster.nodes.iter();
+    let others = others.filter(|it| it.id != cluster.node && it.roles.session);
+    // All are asked at once.
+    let asked = others.map(|other| {
+        let digest = Digest::Registrations(kinds, id.clone());
+        (other, node.digest_of(other.id, digest))
+    });
+    let asked: Vec<_> = asked.collect();
+    let mut told = Vec::with_capacity(asked.len());
+    for (other, answer) in asked {
+        let answer = answer.await;
+        let answer = answer.and_then(|json| serde_json::from_slice(&json).ok());
+        told.push(answer.ok_or_else(|| silent(other))?);
+    }
+    Ok(told)
+}
+
+fn silent(other: &Listed) -> Unanswered {
+    Unanswered {
+        core: None,
+        why: format!("node {} did not respond; retry", label(other)),
+    }
 }
 
 /// What is registered for a service on this node, with what others have told of themselves.
@@ -119,8 +146,7 @@ async fn registrations(
                 out.veil(&mut row.registration);
                 out.value(&shape::subscriber(&row)).await;
             });
-            let lists = (rows.await?, others("SUB"));
-            separator = close(lists, "\"SUB\":[", out, separator).await;
+            separator = close(rows.await?, others("SUB"), "\"SUB\":[", out, separator).await;
         }
         if kinds.watchers {
             let query = |after| Query::Configurators {
@@ -132,8 +158,7 @@ async fn registrations(
                 out.veil(&mut row.registration);
                 out.value(&shape::configurator(&row)).await;
             });
-            let lists = (rows.await?, others("WAT"));
-            separator = close(lists, &before, out, separator).await;
+            separator = close(rows.await?, others("WAT"), &before, out, separator).await;
         }
         if kinds.publishers {
             let query = |after| Query::Publishers {
@@ -145,7 +170,7 @@ async fn registrations(
                 out.veil(&mut row.registration);
                 out.value(&shape::publisher(&row)).await;
             });
-            close((rows.await?, others("PUB")), &before, out, separator).await;
+            close(rows.await?, others("PUB"), &before, out, separator).await;
         }
         out.raw("}").await;
         Ok(())
@@ -155,7 +180,8 @@ async fn registrations(
 
 /// Ends a list of so many rows, the first of which began it, behind the rows of other nodes; says what separates the next list.
 async fn close(
-    (rows, others): (u64, Vec<&Value>),
+    rows: u64,
+    others: Vec<&Value>,
     begin: &str,
     out: &mut Out,
     separator: &'static str,
@@ -185,9 +211,10 @@ pub(in crate::admin) async fn count(node: &dyn Node, asked: &Asked) -> Result<Re
 
 /// A line of text as 5.4.2 declares it, or as what it is for those who want that.
 pub(in crate::admin) fn declared(asked: &Asked, line: String) -> Response {
-    match wants_text(asked.headers()) {
-        true => text(line),
-        false => typed(JSON, line),
+    if wants_text(asked.headers()) {
+        text(line)
+    } else {
+        typed(JSON, line)
     }
 }
 
@@ -340,7 +367,7 @@ pub(in crate::admin) async fn publishers_of(
         let write = async |out: &mut Out, row: PublisherRow| {
             out.value(&Brief {
                 client_id: None,
-                source_address: shape::canonical(row.registration.address).to_string(),
+                source_address: params::canonical(row.registration.address).to_string(),
                 app_name: row.registration.app.as_deref().unwrap_or_default(),
             })
             .await;
@@ -389,7 +416,7 @@ pub(in crate::admin) async fn connections(node: &Rc<dyn Node>) -> Result<Respons
             after,
         };
         let write = async |out: &mut Out, row: ConnectionRow| {
-            out.value(&shape::canonical(row.address)).await;
+            out.value(&params::canonical(row.address)).await;
         };
         out.list(query, write).await
     })

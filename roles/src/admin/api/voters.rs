@@ -7,8 +7,7 @@ use rollcall_core::model::names::NodeId;
 use rollcall_io::http::Response;
 use serde_json::json;
 
-use super::{cluster, discovery};
-use crate::admin::Asked;
+use super::{Asked, cluster, discovery};
 use crate::admin::node::{ClusterFacts, Node};
 use crate::admin::params::{Params, json_body};
 use crate::admin::reply::{self, OutcomeWith, Problem};
@@ -123,9 +122,10 @@ pub(in crate::admin) async fn remove_peers(
     asked: &Asked,
 ) -> Result<Response, Problem> {
     let body = &asked.request.body;
-    let named = match body.is_empty() {
-        true => json!({}),
-        false => json_body(asked.headers(), body)?,
+    let named = if body.is_empty() {
+        json!({})
+    } else {
+        json_body(asked.headers(), body)?
     };
     let named = serde_json::from_value::<BTreeMap<String, String>>(named);
     let named = named.map_err(|error| Problem::Body {
@@ -157,9 +157,10 @@ pub(in crate::admin) async fn remove_peers(
 /// The addresses of a form; or what 5.4.2 answers where there is none.
 fn listed(asked: &Asked) -> Result<Result<Vec<String>, Response>, Problem> {
     let body = &asked.request.body;
-    let params = match body.is_empty() {
-        true => Params::default(),
-        false => Params::of_form(asked.headers(), body)?,
+    let params = if body.is_empty() {
+        Params::default()
+    } else {
+        Params::of_form(asked.headers(), body)?
     };
     let given = params.given("ipAddressList");
     let addresses = given.unwrap_or_default().split(',').map(str::trim);
@@ -167,12 +168,13 @@ fn listed(asked: &Asked) -> Result<Result<Vec<String>, Response>, Problem> {
         .filter(|address| !address.is_empty())
         .map(str::to_owned)
         .collect();
-    Ok(match addresses.is_empty() {
-        true => Err(reply::refused(&format!(
+    Ok(if addresses.is_empty() {
+        Err(reply::refused(&format!(
             "Empty ipAddressList from input: {}",
             given.unwrap_or("null")
-        ))),
-        false => Ok(addresses),
+        )))
+    } else {
+        Ok(addresses)
     })
 }
 

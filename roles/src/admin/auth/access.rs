@@ -144,11 +144,12 @@ impl Access {
             self.check_host(head)?;
         }
         let is_known = self.takes_clients || Key::is_any(operators);
-        match is_known || self.is_of_this_host(&head.headers, peer) {
-            true => Ok(()),
-            false => Err(Problem::Forbidden {
+        if is_known || self.is_of_this_host(&head.headers, peer) {
+            Ok(())
+        } else {
+            Err(Problem::Forbidden {
                 why: "clients on other hosts are not allowed: create an access key (`rollcall access add-key`), or add \"nacos\" to [access] open",
-            }),
+            })
         }
     }
 
@@ -167,9 +168,10 @@ impl Access {
         }
         // Where clients need a key to see a list, nobody reads it here without one.
         let needs_key = self.demands_keys || Key::is_any(operators);
-        let free = match needs_key {
-            true => Power::Nothing,
-            false => Power::Read,
+        let free = if needs_key {
+            Power::Nothing
+        } else {
+            Power::Read
         };
         let needs = route.needs();
         match self.right(proof, &head.headers, peer) {
@@ -271,11 +273,12 @@ impl Access {
         let said = head.headers.get_all(HOST).iter();
         let said = said.map(|host: &HeaderValue| host.to_str().ok());
         let mut names = said.chain(head.uri.host().map(Some));
-        match names.all(|name| name.is_some_and(|name| self.is_ours(name))) {
-            true => Ok(()),
-            false => Err(Problem::Misdirected {
+        if names.all(|name| name.is_some_and(|name| self.is_ours(name))) {
+            Ok(())
+        } else {
+            Err(Problem::Misdirected {
                 why: "unknown name in the Host header: use the node's IP address, or add the name to [admin] host_names",
-            }),
+            })
         }
     }
 
@@ -588,18 +591,15 @@ mod tests {
             trust_loopback: false,
             ..Access::default()
         };
-        let ask = |route: &Route, headers: &[(&str, &str)], (name, role): (&str, &str)| {
+        let ask = |route: &Route, headers: &[(&str, &str)], certificate: [&str; 2]| {
             let mut request = hyper::Request::builder()
                 .method(route.method.clone())
                 .uri(route.path.replace(['{', '}'], ""));
             for (name, value) in headers {
                 request = request.header(*name, *value);
             }
-            let shown = Shown {
-                name: name.into(),
-                role: role.into(),
-            };
-            let request = request.extension(Arc::new(shown));
+            let [name, role] = certificate.map(Into::into);
+            let request = request.extension(Arc::new(Shown { name, role }));
             let head = request.body(()).expect("a request").into_parts().0;
             let peer = FAR.parse().expect("an address");
             access.check(route, &head, peer, &operators).is_ok()
@@ -611,15 +611,15 @@ mod tests {
             let is_open = needs == Power::Nothing;
             assert_eq!(is_open, route.urgency == Urgency::Vital, "{path}");
             assert!(!route.changes() || needs >= Power::Operate, "{path}");
-            let nobody = ("somebody", "client");
+            let nobody = ["somebody", "client"];
             for (number, (power, name, secret)) in keys.iter().enumerate() {
                 let may = *power >= needs;
                 open_to[number] += usize::from(may);
                 let shown = ("authorization", &**secret);
                 let by_page = [("origin", "https://example.org")];
                 assert_eq!(ask(route, &[shown], nobody), may, "{path} {name}");
-                assert_eq!(ask(route, &[], (name, "client")), may, "{path} {name}");
-                assert_eq!(ask(route, &by_page, (name, "client")), is_open, "{path}");
+                assert_eq!(ask(route, &[], [name, "client"]), may, "{path} {name}");
+                assert_eq!(ask(route, &by_page, [name, "client"]), is_open, "{path}");
             }
             for headers in [
                 &[][..],
@@ -630,7 +630,7 @@ mod tests {
             ] {
                 assert_eq!(ask(route, headers, nobody), is_open, "{path} {headers:?}");
             }
-            assert!(ask(route, &[], ("somebody", "operator")), "{path}");
+            assert!(ask(route, &[], ["somebody", "operator"]), "{path}");
         }
         assert!(
             open_to.is_sorted_by(|less, more| less < more),

@@ -8,15 +8,14 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rollcall_io::http::{RequestHead, Response};
+use rollcall_io::http::{Request, RequestHead, Response};
 use rollcall_io::seldom::Seldom;
 use serde_json::Value;
 
 use super::access::Right;
-use crate::admin::console::Changed;
+use crate::admin::Role;
 use crate::admin::params::Params;
 use crate::admin::reply::{Came, Problem};
-use crate::admin::{Asked, Role};
 
 /// Lines about one kind of refusal ...
 const REFUSALS_TOLD: u32 = 30;
@@ -59,6 +58,17 @@ impl Audit {
     }
 }
 
+/// What an operator changed here, or tried to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Changed {
+    pub(crate) at_ms: u64,
+    pub(crate) path: String,
+    pub(crate) asked: String,
+    pub(crate) by: String,
+    /// Why it was not done, if it was not.
+    pub(crate) refused: Option<String>,
+}
+
 /// An operator's change on its way.
 pub(in crate::admin) struct Entry {
     role: Role,
@@ -83,13 +93,18 @@ impl Drop for Entry {
 }
 
 impl Entry {
-    pub(in crate::admin) fn of(role: Role, right: Right, asked: &Asked) -> Self {
+    pub(in crate::admin) fn of(
+        role: Role,
+        right: Right,
+        request: &Request,
+        params: &Params,
+    ) -> Self {
         Self {
             role,
             right,
-            path: asked.request.head.uri.path().to_owned(),
-            asked: shortened(what_is_asked(asked)),
-            peer: asked.request.peer,
+            path: request.head.uri.path().to_owned(),
+            asked: shortened(what_is_asked(request, params)),
+            peer: request.peer,
             is_told: false,
         }
     }
@@ -140,8 +155,8 @@ impl Entry {
 }
 
 /// The parameters of a request as an operator would recognise them.
-fn what_is_asked(asked: &Asked) -> String {
-    let texts = [of_pairs(&asked.params), of_body(&asked.request.body)];
+fn what_is_asked(request: &Request, params: &Params) -> String {
+    let texts = [of_pairs(params), of_body(&request.body)];
     let texts = texts.into_iter().filter(|text| !text.is_empty());
     texts.collect::<Vec<_>>().join(" ")
 }
@@ -178,10 +193,13 @@ fn mask(value: &mut Value) {
 }
 
 fn of_pairs(params: &Params) -> String {
-    let pairs = params.pairs().map(|(name, value)| match name == STORED {
-        true => format!("{name}=***"),
-        // Nobody writes lines of their own into the log.
-        false => format!("{}={}", name.escape_debug(), value.escape_debug()),
+    let pairs = params.pairs().map(|(name, value)| {
+        if name == STORED {
+            format!("{name}=***")
+        } else {
+            // Nobody writes lines of their own into the log.
+            format!("{}={}", name.escape_debug(), value.escape_debug())
+        }
     });
     pairs.collect::<Vec<_>>().join("&")
 }

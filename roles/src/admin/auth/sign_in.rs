@@ -7,22 +7,18 @@
 //!
 //! So a ticket holds on all nodes of a cluster, ends with the secret that it stands for, and tells nobody what that is.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use hyper::header::{AUTHORIZATION, COOKIE, HOST, HeaderValue, ORIGIN, SET_COOKIE};
+use hyper::header::{AUTHORIZATION, COOKIE, HOST, HeaderValue, ORIGIN};
 use hyper::{HeaderMap, Method};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-use rollcall_core::auth::{Key, Power};
+use rollcall_core::auth::Key;
 use rollcall_core::cluster::link::Secret;
 use rollcall_core::meta::MetaState;
 use rollcall_io::host::random_bytes;
-use rollcall_io::http::{RequestHead, Response};
+use rollcall_io::http::RequestHead;
 
 use super::access::{Access, bearer};
-use crate::admin::console::{self, Visit, Visitor};
-use crate::admin::params::Params;
-use crate::admin::reply::Problem;
-use crate::admin::{Admin, Asked, Role, routes};
 use crate::config::MaskedString;
 
 /// Of the cookie. Browsers send it to this host alone, whatever its ports.
@@ -35,8 +31,6 @@ const HOLDS: Duration = Duration::from_secs(12 * 60 * 60);
 const PURPOSE: &str = "rollcall console";
 /// Whose ticket it is that stands for `[admin] token`: no key has this name.
 const OF_TOKEN: &str = "";
-
-const WRONG: &str = "invalid token or access key";
 
 /// Makes tickets, and knows them again.
 pub(in crate::admin) struct Tickets {
@@ -59,8 +53,10 @@ impl Tickets {
     pub(in crate::admin) fn issue(
         &self,
         shown: &str,
-        (access, operators): (&Access, &MetaState),
-        (now_ms, is_sealed): (u64, bool),
+        access: &Access,
+        operators: &MetaState,
+        now_ms: u64,
+        is_sealed: bool,
     ) -> Option<HeaderValue> {
         let whose = match shown.split_once(':') {
             _ if is_same(access.token.as_ref(), shown) => OF_TOKEN,
@@ -87,7 +83,8 @@ impl Tickets {
     pub(in crate::admin) fn redeem(
         &self,
         head: &RequestHead,
-        (access, operators): (&Access, &MetaState),
+        access: &Access,
+        operators: &MetaState,
         now_ms: u64,
     ) -> Option<RequestHead> {
         let path = head.uri.path();
@@ -118,93 +115,6 @@ impl Tickets {
     }
 }
 
-impl Admin {
-    /// A request as it would be with the secret that its ticket stands for, if it has one.
-    pub(in crate::admin) fn signed_in(&self, head: &RequestHead) -> Option<RequestHead> {
-        let known = (&self.access, &*self.node.meta());
-        self.tickets.redeem(head, known, self.node.wall_ms())
-    }
-
-    /// Somebody looks at the console: what pages need to know.
-    pub(in crate::admin) fn visit<'a>(&'a self, asked: &'a Asked) -> Visit<'a> {
-        let visitor = Visitor {
-            is_signed_in: self.signed_in(&asked.request.head).is_some(),
-            operates: asked.power >= Power::Operate,
-            can_sign_in: self.access.token.is_some() || Key::is_any(&self.node.meta()),
-        };
-        let address = asked.request.head.uri.path_and_query();
-        Visit {
-            node: &*self.node,
-            params: &asked.params,
-            page: address.map_or("", |address| address.as_str()),
-            chronicle: &self.chronicle,
-            visitor,
-            now_ms: self.node.wall_ms(),
-        }
-    }
-
-    /// `/console/sign-in` with the form fields `secret` and `next`.
-    pub(in crate::admin) fn sign_in(&self, role: Role, asked: &Asked) -> Result<Response, Problem> {
-        let (head, peer) = (&asked.request.head, asked.request.peer);
-        check_page(head)?;
-        let form = Params::of_form(&head.headers, &asked.request.body)?;
-        let again = |problem| {
-            self.audit.refused(role, head, peer, &problem);
-            let visit = Visit {
-                params: &form,
-                ..self.visit(asked)
-            };
-            Ok(console::sign_in_again(&visit, &problem))
-        };
-        let now = Instant::now();
-        if let Some(wait) = self.guesses.borrow().wait(peer.ip(), now) {
-            return again(Problem::TooOften { wait });
-        }
-        let shown = form.value("secret").unwrap_or_default();
-        let given = (self.node.wall_ms(), asked.request.is_sealed);
-        let cookie = self
-            .tickets
-            .issue(shown, (&self.access, &self.node.meta()), given);
-        let Some(cookie) = cookie else {
-            self.guesses.borrow_mut().was_wrong(peer.ip(), shown, now);
-            return again(Problem::Unauthorized { why: WRONG });
-        };
-        if let Err(problem) = self.may_look(role, asked, shown) {
-            return again(problem);
-        }
-        let mut response = console::redirect(form.value("next").unwrap_or_default());
-        response.headers_mut().insert(SET_COOKIE, cookie);
-        Ok(response)
-    }
-
-    /// Whether somebody with this secret is shown more than where to sign in: a key may be only for publishing.
-    fn may_look(&self, role: Role, asked: &Asked, shown: &str) -> Result<(), Problem> {
-        let (head, peer) = (&asked.request.head, asked.request.peer);
-        let wrong = Problem::Unauthorized { why: WRONG };
-        let head = with_bearer(head, shown).ok_or(wrong)?;
-        let overview = routes::find(role, &Method::GET, PATH)?.route;
-        let checked = self.access.check(overview, &head, peer, &self.node.meta());
-        checked.map(drop)
-    }
-}
-
-/// `/console/sign-out`.
-pub(in crate::admin) fn sign_out(asked: &Asked) -> Result<Response, Problem> {
-    check_page(&asked.request.head)?;
-    let mut response = console::redirect("");
-    response.headers_mut().insert(SET_COOKIE, Tickets::end());
-    Ok(response)
-}
-
-fn check_page(head: &RequestHead) -> Result<(), Problem> {
-    match is_of_our_page(head) {
-        true => Ok(()),
-        false => Err(Problem::Forbidden {
-            why: "cross-origin form rejected; submit it from the console of this node",
-        }),
-    }
-}
-
 /// What whoever has the key of this name shows.
 fn secret(name: &str, access: &Access, operators: &MetaState) -> Option<MaskedString> {
     let key = Key::find(operators, name)?;
@@ -213,7 +123,7 @@ fn secret(name: &str, access: &Access, operators: &MetaState) -> Option<MaskedSt
 }
 
 /// The same request, as if it showed this.
-fn with_bearer(head: &RequestHead, shown: &str) -> Option<RequestHead> {
+pub(in crate::admin) fn with_bearer(head: &RequestHead, shown: &str) -> Option<RequestHead> {
     let mut head = head.clone();
     let shown = HeaderValue::from_str(&format!("Bearer {shown}")).ok()?;
     head.headers.insert(AUTHORIZATION, shown);
@@ -233,7 +143,7 @@ fn tickets(headers: &HeaderMap) -> impl Iterator<Item = &str> {
 
 /// Whether a request may have been made by a page of this node: what is only read tells another page nothing, but a form of another port of this
 /// host comes with our cookie, too, for both are one site.
-fn is_of_our_page(head: &RequestHead) -> bool {
+pub(in crate::admin) fn is_of_our_page(head: &RequestHead) -> bool {
     if [Method::GET, Method::HEAD].contains(&head.method) {
         return true;
     }
@@ -259,7 +169,7 @@ mod tests {
     }
 
     fn ticket(tickets: &Tickets, access: &Access, shown: &str) -> Option<String> {
-        let cookie = tickets.issue(shown, (access, &MetaState::default()), (NOW, false))?;
+        let cookie = tickets.issue(shown, access, &MetaState::default(), NOW, false)?;
         let cookie = cookie.to_str().expect("text").to_owned();
         assert!(!cookie.contains(TOKEN) && cookie.contains("HttpOnly; SameSite=Strict"));
         Some(cookie.split(';').next().expect("a pair").to_owned())
@@ -280,7 +190,7 @@ mod tests {
         let cookie = ticket(&tickets, &access, TOKEN).expect("the right secret");
         let redeem = |cookie: &str, path: &str, access: &Access, now| {
             let head = asked(Method::GET, path, &[("cookie", cookie)]);
-            let signed = tickets.redeem(&head, (access, &MetaState::default()), now)?;
+            let signed = tickets.redeem(&head, access, &MetaState::default(), now)?;
             bearer(&signed.headers).map(str::to_owned)
         };
 
@@ -293,7 +203,8 @@ mod tests {
         }
         let of_another_node = Tickets::new(&access).redeem(
             &asked(Method::GET, "/console", &[("cookie", &cookie)]),
-            (&access, &MetaState::default()),
+            &access,
+            &MetaState::default(),
             NOW,
         );
         assert!(of_another_node.is_some());
@@ -327,7 +238,7 @@ mod tests {
             let headers = [&ours[..], origin].concat();
             let head = asked(Method::POST, "/console/clients/off", &headers);
             let operators = MetaState::default();
-            tickets.redeem(&head, (&access, &operators), NOW).is_some()
+            tickets.redeem(&head, &access, &operators, NOW).is_some()
         };
 
         assert!(counts(&[("origin", "http://10.0.0.1:9615")]));

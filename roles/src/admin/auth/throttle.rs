@@ -68,9 +68,10 @@ impl Guesses {
             return;
         }
         guessed.last = now;
-        match guessed.known.len() < FREE {
-            true => guessed.known.push(shown),
-            false => guessed.more += 1,
+        if guessed.known.len() < FREE {
+            guessed.known.push(shown)
+        } else {
+            guessed.more += 1
         }
     }
 }

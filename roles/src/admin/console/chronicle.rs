@@ -13,7 +13,9 @@ use rollcall_core::stats::Stats;
 use rollcall_io::executor::rt;
 
 use super::figures;
-use crate::admin::{ClusterFacts, Node, Phase, label, stats};
+use crate::admin::auth::audit::Changed;
+use crate::admin::gather::stats;
+use crate::admin::node::{ClusterFacts, Node, Phase, label};
 
 /// All of it; the oldest goes first.
 #[derive(Default)]
@@ -49,17 +51,6 @@ impl Sample {
 pub(in crate::admin) struct Event {
     pub(in crate::admin) at_ms: u64,
     pub(in crate::admin) what: String,
-}
-
-/// What an operator changed here, or tried to.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Changed {
-    pub(crate) at_ms: u64,
-    pub(crate) path: String,
-    pub(crate) asked: String,
-    pub(crate) by: String,
-    /// Why it was not done, if it was not.
-    pub(crate) refused: Option<String>,
 }
 
 impl Chronicle {

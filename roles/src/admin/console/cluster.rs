@@ -8,7 +8,7 @@ use rollcall_core::model::names::NodeId;
 use rollcall_core::query::Counts;
 
 use super::{Visit, figures, plot};
-use crate::admin::{ClusterFacts, Node, SlotFacts, label};
+use crate::admin::node::{ClusterFacts, Node, SlotFacts, label};
 
 /// A node, and what it serves if it told.
 pub(in crate::admin) type Counted<'a> = (&'a Listed, Option<Counts>);

@@ -1,112 +1,19 @@
 //! Who is connected, found by address, application, zone and protocol; operators take some off from here.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 use maud::{Markup, html};
 use rollcall_core::meta::Side;
-use rollcall_core::query::{ConnectionRow, Query, contains};
-use serde::{Deserialize, Serialize};
+use rollcall_core::query::ConnectionRow;
 
-use super::{Deed, Visit, figures, link, parts};
-use crate::admin::survey::{First, Survey, everywhere};
-use crate::admin::{Node, Unanswered, canonical, deadline, for_each};
+use super::{Visit, figures, link, parts};
+use crate::admin::endpoint::Deed;
+use crate::admin::peer_query::{Survey, Text, Wanted};
+use crate::admin::survey::connections::here;
+use crate::admin::survey::{First, everywhere};
 
 /// What clients speak, and how that is called.
 const PROTOCOLS: [(&str, &str); 3] = [("bolt1", "Bolt 1"), ("bolt2", "Bolt 2"), ("nacos", "Nacos")];
-
-/// Which connections are meant; what is empty means all.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Wanted {
-    /// An address, with or without port, or how it begins.
-    address: String,
-    /// All of it, or what stands in it in any case.
-    app: Text,
-    zone: String,
-    protocol: String,
-    /// Only those behind this one.
-    after: Option<SocketAddr>,
-}
-
-/// A text to look for.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-enum Text {
-    Part(String),
-    Whole(String),
-}
-
-impl Default for Text {
-    fn default() -> Self {
-        Self::Part(String::new())
-    }
-}
-
-/// Those of one node.
-#[derive(Serialize, Deserialize)]
-pub(in crate::admin) struct Connected {
-    /// How many are meant.
-    pub(in crate::admin) count: u64,
-    first: First<SocketAddr, ConnectionRow>,
-}
-
-impl Wanted {
-    /// All of an address, or those of one application there.
-    pub(in crate::admin) fn at(ip: IpAddr, app: &str) -> Self {
-        Self {
-            address: ip.to_string(),
-            app: match app {
-                "" => Text::default(),
-                app => Text::Whole(app.to_owned()),
-            },
-            ..Self::default()
-        }
-    }
-
-    fn means(&self, row: &ConnectionRow) -> bool {
-        let address = canonical(row.address);
-        let app = row.app.as_deref().unwrap_or_default();
-        let is_at = match (self.address.parse::<IpAddr>(), self.address.parse()) {
-            (Ok(ip), _) => address.ip() == ip.to_canonical(),
-            (_, Ok(socket)) => address == canonical(socket),
-            _ => address.to_string().starts_with(&self.address),
-        };
-        let is_of_app = match &self.app {
-            Text::Part(part) => contains(app, part),
-            Text::Whole(name) => app == name,
-        };
-        let zone = row.zone.as_deref().unwrap_or_default();
-        let speaks = self.protocol.is_empty() || *row.protocol == *self.protocol;
-        is_at && is_of_app && speaks && contains(zone, &self.zone)
-    }
-}
-
-/// Those of this node.
-pub(in crate::admin) async fn here(
-    node: &dyn Node,
-    wanted: &Wanted,
-) -> Result<Connected, Unanswered> {
-    let mut connected = Connected {
-        count: 0,
-        first: First::new(),
-    };
-    let query = |after| Query::Connections {
-        address: None,
-        after,
-    };
-    for_each(node, deadline(node), query, async |row: ConnectionRow| {
-        if wanted.means(&row) {
-            connected.count += 1;
-            let address = canonical(row.address);
-            if wanted.after.is_none_or(|after| address > after)
-                && let Some(entry) = connected.first.entry(address)
-            {
-                entry.or_insert(row);
-            }
-        }
-        Ok(())
-    })
-    .await?;
-    Ok(connected)
-}
 
 /// `/console/connections?address=&app=&zone=&protocol=&after=`.
 pub(in crate::admin) async fn page(visit: &Visit<'_>) -> Markup {

@@ -6,37 +6,14 @@ use hyper::StatusCode;
 use maud::{Markup, html};
 use rollcall_io::http::Response;
 
-use super::connections::{Wanted, here};
 use super::{Visit, figures, page_alone, parts, redirect};
+use crate::admin::endpoint::Deed;
+use crate::admin::peer_query::{Survey, Wanted};
 use crate::admin::reply::{Came, Problem};
-use crate::admin::survey::{Survey, everywhere};
-
-/// Something that can be done.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Deed {
-    /// Clients register nothing that counts, until they are taken on.
-    TakeOff,
-    TakeOn,
-    StopPushing,
-    PushAgain,
-    /// Slots stay where they are.
-    PauseMoves,
-    ResumeMoves,
-}
+use crate::admin::survey::connections::here;
+use crate::admin::survey::everywhere;
 
 impl Deed {
-    /// Where it is asked for, and then done.
-    pub(crate) const fn path(self) -> &'static str {
-        match self {
-            Self::TakeOff => "/console/clients/off",
-            Self::TakeOn => "/console/clients/on",
-            Self::StopPushing => "/console/pushing/stop",
-            Self::PushAgain => "/console/pushing/resume",
-            Self::PauseMoves => "/console/moves/pause",
-            Self::ResumeMoves => "/console/moves/resume",
-        }
-    }
-
     fn question(self) -> &'static str {
         match self {
             Self::TakeOff => "Disable clients?",

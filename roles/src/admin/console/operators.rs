@@ -8,7 +8,8 @@ use rollcall_core::meta::state::OffSince;
 use rollcall_core::meta::{Blacklist, MetaState, Switch, copies_id};
 use rollcall_core::model::names::DataInfoId;
 
-use super::{Deed, Visit, figures, link, parts};
+use super::{Visit, figures, link, parts};
+use crate::admin::endpoint::Deed;
 
 /// Characters of a value that are shown.
 const VALUE_SHOWN: usize = 2_000;

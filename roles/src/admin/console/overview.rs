@@ -7,7 +7,8 @@ use rollcall_core::stats::{Histogram, Stats};
 use super::chronicle::{Sample, sum};
 use super::cluster;
 use super::{Visit, figures, parts, plot};
-use crate::admin::{ClusterFacts, Facts, Phase, stats};
+use crate::admin::gather::stats;
+use crate::admin::node::{ClusterFacts, Facts, Phase};
 
 /// How long something took, by the counters.
 pub(crate) type Took = fn(&Stats) -> &Histogram;

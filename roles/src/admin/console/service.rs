@@ -1,95 +1,15 @@
 //! One service as it is at this moment: its list, who publishes and who subscribes. What comes and goes while the page is open is told by its script.
 
-use std::net::SocketAddr;
-
 use maud::{Markup, html};
 use rollcall_core::limits;
-use rollcall_core::model::names::{DataInfoId, Name};
-use rollcall_core::query::{PublisherRow, Query, RegistrationRow, Selection, SubscriberRow};
-use serde::{Deserialize, Serialize};
+use rollcall_core::model::names::DataInfoId;
 
 use super::{Visit, figures, link, parts, services};
 use crate::admin::params::data_info_id;
+use crate::admin::peer_query::Survey;
 use crate::admin::reply::Problem;
-use crate::admin::survey::{Survey, everywhere};
-use crate::admin::{Node, Unanswered, canonical, deadline, find_datum, for_each};
-
-/// Strings of one publisher that are shown.
-const STRINGS_SHOWN: usize = 4;
-/// Characters of a string that are shown.
-const STRING_SHOWN: usize = 300;
-
-/// A service as one node has it.
-#[derive(Default, Serialize, Deserialize)]
-pub(in crate::admin) struct Kept {
-    version: i64,
-    publishers: u64,
-    /// The first of them.
-    listed: Vec<Party>,
-    subscribers: u64,
-    consumers: Vec<Party>,
-}
-
-/// Who publishes, or subscribes. By what id is told to nobody here: who knows it can take the registration back.
-#[derive(Serialize, Deserialize)]
-struct Party {
-    address: SocketAddr,
-    app: Option<Name>,
-    zone: Option<Name>,
-    since_ms: i64,
-    /// What it publishes, or how far it looks.
-    says: Vec<String>,
-    unsaid: usize,
-}
-
-impl Party {
-    fn of(row: RegistrationRow, mut says: Vec<String>) -> Self {
-        let unsaid = says.len().saturating_sub(STRINGS_SHOWN);
-        says.truncate(STRINGS_SHOWN);
-        for text in &mut says {
-            if let Some((end, _)) = text.char_indices().nth(STRING_SHOWN) {
-                text.truncate(end);
-                text.push('…');
-            }
-        }
-        Self {
-            address: canonical(row.address),
-            app: row.app,
-            zone: row.zone,
-            since_ms: row.registered_ms,
-            says,
-            unsaid,
-        }
-    }
-}
-
-/// What this node keeps of it, and who asks for it here.
-pub(in crate::admin) async fn here(node: &dyn Node, id: &DataInfoId) -> Result<Kept, Unanswered> {
-    let (until, mut kept) = (deadline(node), Kept::default());
-    let of = || Selection::DataInfoId(id.clone());
-    if let Some(datum) = find_datum(node, id).await? {
-        (kept.version, kept.publishers) = (datum.version, datum.publishers);
-        let query = |after| Query::StoredPublishers { of: of(), after };
-        for_each(node, until, query, async |row: PublisherRow| {
-            if kept.listed.len() < limits::CONSOLE_PARTIES_MAX {
-                kept.listed.push(Party::of(row.registration, row.boxes));
-            }
-            Ok(())
-        })
-        .await?;
-    }
-    let query = |after| Query::Subscribers { of: of(), after };
-    for_each(node, until, query, async |row: SubscriberRow| {
-        kept.subscribers += 1;
-        if kept.consumers.len() < limits::CONSOLE_PARTIES_MAX {
-            let scope = vec![row.scope.as_str().to_owned()];
-            kept.consumers.push(Party::of(row.registration, scope));
-        }
-        Ok(())
-    })
-    .await?;
-    Ok(kept)
-}
+use crate::admin::survey::everywhere;
+use crate::admin::survey::service::{Kept, Party, here};
 
 /// `/console/service?id=`.
 pub(in crate::admin) async fn page(visit: &Visit<'_>) -> Result<Markup, Problem> {
@@ -119,8 +39,8 @@ pub(in crate::admin) async fn page(visit: &Visit<'_>) -> Result<Markup, Problem>
                 span { "changed " (services::changed(visit, whole.version)) }
                 @if let Some(keepers) = keepers(visit, &id) { span { "stored on " (keepers) } }
             }
-            (parties(visit, &PUBLISHERS, &whole.listed, (whole.publishers, is_all)))
-            (parties(visit, &SUBSCRIBERS, &whole.consumers, (whole.subscribers, is_all)))
+            (parties(visit, &PUBLISHERS, &whole.listed, whole.publishers, is_all))
+            (parties(visit, &SUBSCRIBERS, &whole.consumers, whole.subscribers, is_all))
         }))
         (parts::diary())
     })
@@ -183,12 +103,7 @@ impl Party {
     }
 }
 
-fn parties(
-    visit: &Visit<'_>,
-    side: &Side,
-    shown: &[Party],
-    (count, is_all): (u64, bool),
-) -> Markup {
+fn parties(visit: &Visit<'_>, side: &Side, shown: &[Party], count: u64, is_all: bool) -> Markup {
     let is_whole = is_all && count == shown.len() as u64;
     html! { section data-whole=[is_whole.then_some(side.title)] {
         h2 { (side.title) " " span.soft { (figures::count(count)) } }

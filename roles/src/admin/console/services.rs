@@ -1,84 +1,12 @@
 //! Services, found by a part of their name: who has many looks through them by pages, and each page is one walk that clients do not notice.
 
 use maud::{Markup, html};
-use rollcall_core::model::names::DataInfoId;
 use rollcall_core::model::version::DatumVersion;
-use rollcall_core::query::{DatumRow, Query, SubscribedRow, contains};
-use serde::{Deserialize, Serialize};
 
 use super::{Visit, figures, link, parts};
-use crate::admin::survey::{First, Survey, everywhere};
-use crate::admin::{Node, Unanswered, deadline, for_each};
-
-/// Which services are meant.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Search {
-    /// What stands in their names, in any case.
-    named: String,
-    /// Only those behind this one.
-    after: String,
-}
-
-/// A service in the list.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::admin) struct Listed {
-    publishers: u64,
-    version: i64,
-    clients: u64,
-}
-
-type Rows = First<String, Listed>;
-
-/// Those that this node keeps, or whose subscribers are here.
-pub(in crate::admin) async fn here(node: &dyn Node, search: &Search) -> Result<Rows, Unanswered> {
-    let (until, mut rows) = (deadline(node), Rows::new());
-    let mut add = |id: &DataInfoId, listed: Listed| {
-        if !contains(id.data_id(), &search.named) {
-            return;
-        }
-        let id = id.to_string();
-        if id > search.after
-            && let Some(entry) = rows.entry(id)
-        {
-            entry.or_default().add(listed);
-        }
-    };
-    let query = |after| Query::Datums { after };
-    for_each(node, until, query, async |datum: DatumRow| {
-        let listed = Listed {
-            publishers: datum.publishers,
-            version: datum.version,
-            clients: 0,
-        };
-        // One without publishers and subscribers is remembered only for its version.
-        if datum.publishers > 0 {
-            add(&datum.data_info_id, listed);
-        }
-        Ok(())
-    })
-    .await?;
-    let query = |after| Query::Subscribed { after };
-    for_each(node, until, query, async |row: SubscribedRow| {
-        let listed = Listed {
-            clients: row.clients,
-            ..Listed::default()
-        };
-        add(&row.data_info_id, listed);
-        Ok(())
-    })
-    .await?;
-    Ok(rows)
-}
-
-impl Listed {
-    /// Copies of a service are on several nodes, and the newest counts; each subscriber is on one.
-    fn add(&mut self, other: Self) {
-        if other.version > self.version {
-            (self.version, self.publishers) = (other.version, other.publishers);
-        }
-        self.clients = self.clients.saturating_add(other.clients);
-    }
-}
+use crate::admin::peer_query::{Search, Survey};
+use crate::admin::survey::everywhere;
+use crate::admin::survey::services::{Listed, Rows, here};
 
 /// `/console/services?named=&after=`.
 pub(in crate::admin) async fn page(visit: &Visit<'_>) -> Markup {

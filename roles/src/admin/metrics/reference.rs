@@ -84,9 +84,10 @@ fn scrape(member: Option<&ClusterFacts>) -> Metrics {
 fn table(metrics: &Metrics) -> String {
     let rows = metrics.iter().map(|(name, metric)| {
         let labels = metric.labels.iter().map(|(label, values)| {
-            match OPEN_LABELS.contains(&label.as_str()) {
-                true => format!("`{label}`"),
-                false => format!("`{label}`: {}", Vec::from_iter(values.clone()).join(", ")),
+            if OPEN_LABELS.contains(&label.as_str()) {
+                format!("`{label}`")
+            } else {
+                format!("`{label}`: {}", Vec::from_iter(values.clone()).join(", "))
             }
         });
         let labels = labels.collect::<Vec<_>>().join("; ");

@@ -5,7 +5,7 @@ use rollcall_core::meta::Switch;
 use rollcall_io::http::Urgency;
 
 use super::{Change, Endpoint, Route, Turn, change, get, vital};
-use crate::admin::console::{Deed, File, Page};
+use crate::admin::endpoint::{Deed, File, Page};
 use crate::admin::reply::Makes;
 
 const fn page(path: &'static str, page: Page) -> Route {

@@ -1,5 +1,7 @@
 //! What every path has in common: errors, methods, types, access.
 
+use rollcall_core::auth::{Key, Power};
+
 use super::*;
 
 #[test]

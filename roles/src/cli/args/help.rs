@@ -101,9 +101,12 @@ pub fn all_commands() -> Vec<Command> {
 }
 
 fn without_topics() -> Command {
-    let root = LowArgs::command().mut_args(|flag| match flag.get_id() == "config" {
-        true => flag,
-        false => flag.help_heading(SERVER_OPTIONS).next_line_help(true),
+    let root = LowArgs::command().mut_args(|flag| {
+        if flag.get_id() == "config" {
+            flag
+        } else {
+            flag.help_heading(SERVER_OPTIONS).next_line_help(true)
+        }
     });
     let flags: Vec<_> = root.get_arguments().cloned().collect();
     root.mut_subcommands(|command| with_flags(command, &flags))

@@ -9,7 +9,7 @@ use ratatui::text::{Line, Span, Text};
 use ratatui::widgets::{Cell, Paragraph, Row, Table, Wrap};
 
 use super::view::{Order, View};
-use crate::cli::table::printable;
+use crate::runtime::admin_client::printable;
 
 /// From so many lines on there is room between the parts.
 const ROOMY_LINES: u16 = 34;
@@ -262,15 +262,13 @@ fn draw_services(frame: &mut Frame<'_>, view: &View, area: Rect) {
 
 /// Texts first, then numbers.
 fn in_columns<const COLUMNS: usize>(cells: &[String; COLUMNS], texts: usize) -> Row<'static> {
-    Row::new(
-        cells
-            .iter()
-            .enumerate()
-            .map(|(column, cell)| match column < texts {
-                true => plain(cell),
-                false => number(cell),
-            }),
-    )
+    Row::new(cells.iter().enumerate().map(|(column, cell)| {
+        if column < texts {
+            plain(cell)
+        } else {
+            number(cell)
+        }
+    }))
 }
 
 fn head_of<const COLUMNS: usize>(
@@ -279,9 +277,10 @@ fn head_of<const COLUMNS: usize>(
     sorted: Option<usize>,
 ) -> Row<'static> {
     let cells = names.iter().enumerate().map(|(column, name)| {
-        let cell = match column < texts {
-            true => plain(name),
-            false => number(name),
+        let cell = if column < texts {
+            plain(name)
+        } else {
+            number(name)
         };
         if sorted == Some(column) {
             cell.bold()
