@@ -33,7 +33,7 @@ use rollcall_io::desk::{Answers, Desk, Sockets, Streams};
 use rollcall_io::executor::Ringer;
 
 use crate::config::{Config, DnsConfig, ListenOrOff};
-use crate::session::nacos::{Follower, List, Lists, Nacos};
+use crate::session::gateway::{Follower, Gateway, List, Lists};
 use names::Names;
 use waiting::{Waiting, Way};
 
@@ -83,7 +83,7 @@ impl Rules {
 /// Those who ask one core.
 pub(crate) struct Dns {
     itself: Weak<Self>,
-    nacos: Rc<Nacos>,
+    gateway: Rc<Gateway>,
     rules: Rules,
     address: SocketAddr,
     desk: RefCell<Option<Desk>>,
@@ -111,11 +111,13 @@ struct Asking<'a> {
 impl Dns {
     /// Answers what is asked at these sockets; nothing where there are none.
     pub(crate) fn start(
-        nacos: &Rc<Nacos>,
-        Sockets { datagrams, streams }: Sockets,
-        (seed, rules): (Seed, Rules),
+        gateway: &Rc<Gateway>,
+        sockets: Sockets,
+        seed: Seed,
+        rules: Rules,
         ringer: &Ringer,
     ) -> std::io::Result<Option<Rc<Self>>> {
+        let Sockets { datagrams, streams } = sockets;
         let Some(socket) = datagrams.first() else {
             return Ok(None);
         };
@@ -123,7 +125,7 @@ impl Dns {
         let desk = Desk::new(datagrams, ringer)?;
         let dns = Rc::new_cyclic(|itself| Self {
             itself: Weak::clone(itself),
-            nacos: Rc::clone(nacos),
+            gateway: Rc::clone(gateway),
             address,
             desk: RefCell::new(Some(desk)),
             streams: RefCell::default(),
@@ -185,14 +187,14 @@ impl Dns {
         if names.find(&question.name).is_none()
             && let Err(answer) = self.begin(now, &question, &mut names)
         {
-            return self.write(&answer, &question, (room, 0), out);
+            return self.write(&answer, &question, room, 0, out);
         }
         let name = names.find(&question.name);
         let name = name.expect("it is followed from here on at the latest");
         name.be_asked(now);
         let zone = self.rules.zones.of(asking.from);
         if let Some((answer, turn)) = name.answer(question.kind, zone, &self.rules) {
-            return self.write(answer, &question, (room, turn), out);
+            return self.write(answer, &question, room, turn, out);
         }
         if name.is_sought() {
             self.seek();
@@ -204,14 +206,16 @@ impl Dns {
         &self,
         answer: &Answer,
         question: &Question<'_>,
-        (room, turn): (usize, usize),
+        room: usize,
+        turn: usize,
         out: &mut Vec<u8>,
     ) {
         let is_whole = answer.write(question, room, turn, out);
         let mut stats = self.stats.borrow_mut();
-        match is_whole {
-            true => stats.dns_answered += 1,
-            false => stats.dns_truncated += 1,
+        if is_whole {
+            stats.dns_answered += 1;
+        } else {
+            stats.dns_truncated += 1;
         }
     }
 
@@ -246,7 +250,7 @@ impl Dns {
 
     /// Whether whoever shows no key may subscribe to this.
     fn may_be_told(&self, service: &DataInfoId) -> bool {
-        let keys = self.nacos.keys().borrow();
+        let keys = self.gateway.keys().borrow();
         keys.may(None, Right::Subscribe, service)
     }
 
@@ -262,7 +266,7 @@ impl Dns {
             Some(follower) => follower,
             none => {
                 let lists = self.itself.upgrade().expect("whoever serves holds it");
-                none.insert(Follower::new(&self.nacos, self.address, lists)?)
+                none.insert(Follower::new(&self.gateway, self.address, lists)?)
             }
         };
         if let Some(former) = names.make_room() {
@@ -349,9 +353,10 @@ impl Answers for Dns {
             way,
             &mut out,
         );
-        match out.is_empty() {
-            true => told.await.ok(),
-            false => Some(out),
+        if out.is_empty() {
+            told.await.ok()
+        } else {
+            Some(out)
         }
     }
 }

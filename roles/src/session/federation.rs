@@ -288,13 +288,14 @@ impl Line {
         let mut tries = random() as usize;
         while let Some(named) = self.named(tries) {
             tries = tries.wrapping_add(1);
-            let server = match is_discovery(&named) {
-                true => self.discover(&named, tries).await,
-                false => Some(named.clone()),
+            let server = if is_discovery(&named) {
+                self.discover(&named, tries).await
+            } else {
+                Some(named.clone())
             };
             let is_sealed = speaks_tls(&named);
             let why = match &server {
-                Some(server) => self.visit((server, is_sealed), &mut backoff, &inbox).await,
+                Some(server) => self.visit(server, is_sealed, &mut backoff, &inbox).await,
                 None => "the node did not return a list of session servers".to_owned(),
             };
             if self.is_wanted() {
@@ -334,7 +335,8 @@ impl Line {
     /// Dials a server and stays for as long as it can. Tells why it could not, or no longer.
     async fn visit(
         &self,
-        (server, is_sealed): (&str, bool),
+        server: &str,
+        is_sealed: bool,
         backoff: &mut Backoff,
         inbox: &Inbox,
     ) -> String {

@@ -111,9 +111,10 @@ impl Names {
             service,
             id: self.next_id(&name),
             asked_at: now,
-            list: match is_allowed {
-                true => List::Awaited,
-                false => List::Sought,
+            list: if is_allowed {
+                List::Awaited
+            } else {
+                List::Sought
             },
             is_allowed,
             answers: BTreeMap::new(),
@@ -192,10 +193,12 @@ impl Names {
 impl Followed {
     fn put(&mut self, version: DatumVersion, json: Bytes) {
         self.answers.clear();
-        self.list = match version > DatumVersion::NOTHING_KNOWN {
-            true => List::Unread(json),
-            false if self.sought_at.is_none() => List::Sought,
-            false => List::Unknown { ends_others: false },
+        self.list = if version > DatumVersion::NOTHING_KNOWN {
+            List::Unread(json)
+        } else if self.sought_at.is_none() {
+            List::Sought
+        } else {
+            List::Unknown { ends_others: false }
         };
     }
 

@@ -33,7 +33,7 @@ impl Dns {
         }
         let begun = Clock::monotonic();
         let (names, sought): (Vec<_>, Vec<_>) = names.into_iter().unzip();
-        let found = self.nacos.seek(sought).await;
+        let found = self.gateway.seek(sought).await;
         let now = Clock::monotonic();
         let mut pause = now.since(begun) * RESTS;
         match found {

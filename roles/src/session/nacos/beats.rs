@@ -14,8 +14,10 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::net::EndedBy;
 
+use crate::session::gateway::{Connection, Endpoints, access};
+
+use super::Nacos;
 use super::calls::encode_instance;
-use super::{Connection, Ends, Nacos, rights};
 
 /// By host and port, as Nacos tells such clients apart.
 pub(super) type Providers = RefCell<BTreeMap<(String, u16), Rc<Provider>>>;
@@ -71,13 +73,13 @@ impl Nacos {
     /// Publishes an instance, in the place of what its client published of this service. An address that is new belongs to `who`.
     pub(super) async fn register(
         self: &Rc<Self>,
-        ends: Ends,
+        ends: Endpoints,
         service: Service,
         instance: Instance,
         who: &str,
     ) -> Result<(), String> {
         let provider = self.provider(ends, &instance, who)?;
-        let id = service.data_info_id(&mut self.names.borrow_mut());
+        let id = service.data_info_id(&mut self.gateway.names.borrow_mut());
         let beating = Beating {
             service: service.clone(),
             instance: instance.clone(),
@@ -97,7 +99,7 @@ impl Nacos {
     /// Has an instance say otherwise what the parameters name; false if it is not kept alive by beats.
     pub(super) async fn change(
         self: &Rc<Self>,
-        ends: Ends,
+        ends: Endpoints,
         service: Service,
         form: &Form,
     ) -> Result<bool, String> {
@@ -107,7 +109,7 @@ impl Nacos {
         let changed = known.instance.changed(form)?;
         // Checked here as well, so that a refused update leaves the instance registered.
         encode_instance(&changed)?;
-        self.register(ends, service, changed, rights::shown_by(form))
+        self.register(ends, service, changed, access::shown_by(form))
             .await?;
         Ok(true)
     }
@@ -121,7 +123,7 @@ impl Nacos {
         let Some((provider, _)) = self.find_beating(service, instance) else {
             return Ok(());
         };
-        let id = service.data_info_id(&mut self.names.borrow_mut());
+        let id = service.data_info_id(&mut self.gateway.names.borrow_mut());
         provider.instances.borrow_mut().remove(&id);
         self.publish(&provider.connection, service, &[]).await
     }
@@ -136,7 +138,7 @@ impl Nacos {
     /// An instance lives; false if it is not known, and the beat does not tell enough of it.
     pub(super) async fn beat(
         self: &Rc<Self>,
-        ends: Ends,
+        ends: Endpoints,
         service: Service,
         beat: Beat,
         who: &str,
@@ -150,7 +152,7 @@ impl Nacos {
         let was_missed = std::mem::take(&mut known.is_missed);
         known.heard_at = Clock::monotonic();
         let shown = known.shown();
-        let id = service.data_info_id(&mut self.names.borrow_mut());
+        let id = service.data_info_id(&mut self.gateway.names.borrow_mut());
         provider.instances.borrow_mut().insert(id, known);
         if was_missed {
             self.publish(&provider.connection, &service, &[shown])
@@ -161,7 +163,7 @@ impl Nacos {
 
     /// Tells others of those that are silent, and forgets who has been for long.
     pub(super) fn look_at_providers(self: &Rc<Self>, now: Instant) {
-        let heard_all_since = self.stood_still_at.get();
+        let heard_all_since = self.gateway.last_stall();
         self.providers.borrow_mut().retain(|_, provider| {
             // Its own silence says nothing.
             provider.connection.be_heard(now);
@@ -210,7 +212,7 @@ impl Nacos {
         service: &Service,
         instance: &Instance,
     ) -> Option<(Rc<Provider>, Beating)> {
-        let id = service.data_info_id(&mut self.names.borrow_mut());
+        let id = service.data_info_id(&mut self.gateway.names.borrow_mut());
         let providers = self.providers.borrow();
         let provider = providers.get(&(instance.ip.clone(), instance.port))?;
         let instances = provider.instances.borrow();
@@ -222,7 +224,7 @@ impl Nacos {
 
     fn provider(
         self: &Rc<Self>,
-        ends: Ends,
+        ends: Endpoints,
         instance: &Instance,
         who: &str,
     ) -> Result<Rc<Provider>, String> {
@@ -233,7 +235,7 @@ impl Nacos {
             return Ok(Rc::clone(known));
         }
         let provider = Rc::new(Provider {
-            connection: self.visit(ends, None)?,
+            connection: self.gateway.visit(ends)?,
             who: who.into(),
             instances: RefCell::default(),
         });

@@ -6,18 +6,18 @@ use std::rc::Rc;
 use bytes::Bytes;
 use futures_channel::oneshot;
 use rollcall_core::limits;
-use rollcall_core::model::names::{DataInfoId, Name, RegisterId};
-use rollcall_core::protocol::dns::{Found, Sought};
+use rollcall_core::model::names::RegisterId;
 use rollcall_core::protocol::nacos::request::{Asked, Request as Call};
 use rollcall_core::protocol::nacos::response::Answer;
 use rollcall_core::protocol::nacos::{Instance, Message, Service, Wanted, register_id};
-use rollcall_core::session::Refusal;
 use rollcall_core::session::answer::Answer as Word;
-use rollcall_core::session::request::{Declared, Request};
-use rollcall_io::clock::Clock;
+use rollcall_core::session::request::Request;
 use rollcall_io::executor::rt;
 
-use super::{Ask, AskResponse, Connection, Heard, Nacos, Seat};
+use crate::session::gateway::Connection;
+use crate::session::gateway::requests::taken;
+
+use super::Nacos;
 
 /// So much of a request is in the log where its client is followed.
 const TRACED_CHARS: usize = 1_000;
@@ -32,7 +32,7 @@ impl Nacos {
         let asked = match Asked::of(message) {
             Ok(asked) => asked,
             Err(misunderstood) => {
-                self.count_refused();
+                self.gateway.count_refused();
                 let connection = connection.id;
                 tracing::debug!(target: "rollcall::nacos::calls", %connection, reason = %misunderstood, "Nacos request refused");
                 return Answer::from(misunderstood).message("");
@@ -83,7 +83,7 @@ impl Nacos {
                 list.await.map(Answer::Queried)
             }
             Call::Configuration(wanted) => Ok(Answer::Unconfigured(wanted)),
-            Call::List { group, page } => self.list_services(&group).await.map(|names| {
+            Call::List { group, page } => self.gateway.list_services(&group).await.map(|names| {
                 let count = names.len();
                 let names = page.of(&names).to_vec();
                 Answer::Listed { count, names }
@@ -98,7 +98,7 @@ impl Nacos {
 
     /// Logs a request if its client's address is traced.
     fn trace(&self, connection: &Connection, request: &Call) {
-        if self.rules.traced.contains(&connection.peer.ip()) {
+        if self.traced.contains(&connection.peer.ip()) {
             let client = &connection.name;
             tracing::info!(
                 target: "rollcall::nacos::calls",
@@ -116,69 +116,27 @@ impl Nacos {
         service: &Service,
         instances: &[Instance],
     ) -> Result<(), String> {
-        let data_info_id = service.data_info_id(&mut self.names.borrow_mut());
+        let data_info_id = service.data_info_id(&mut self.gateway.names.borrow_mut());
         let texts = instances.iter().map(encode_instance);
         let texts = texts.collect::<Result<BTreeMap<_, _>, _>>()?;
         let former = connection.replace(&data_info_id, texts.keys().cloned().collect());
         let asked = texts.iter().map(|(id, text)| {
-            let answer = self.put(connection, &data_info_id, id, text);
+            let answer = self.gateway.put(connection, &data_info_id, id, text);
             (id, text, answer)
         });
         let asked: Vec<_> = asked.collect();
         let gone = former.iter().filter(|id| !texts.contains_key(id));
         let gone: Vec<_> = gone
-            .map(|id| self.withdraw(connection, &data_info_id, id))
+            .map(|id| self.gateway.withdraw(connection, &data_info_id, id))
             .collect();
         for (id, text, answer) in asked {
-            let said = (id, text.as_str());
-            self.see_to(connection, &data_info_id, said, answer).await?;
+            let confirmed = self
+                .gateway
+                .see_to(connection, &data_info_id, id, text, answer);
+            confirmed.await.map_err(|error| error.to_string())?;
         }
         for answer in gone {
-            taken(answer).await?;
-        }
-        Ok(())
-    }
-
-    /// Has a connection publish an instance.
-    pub(super) fn put(
-        &self,
-        connection: &Rc<Connection>,
-        service: &DataInfoId,
-        id: &RegisterId,
-        text: &str,
-    ) -> oneshot::Receiver<Word> {
-        let request = Request::Publisher {
-            declared: self.declared(connection, service, id.clone()),
-            boxes: Some([text].into_iter().collect()),
-        };
-        self.ask(connection, request)
-    }
-
-    /// Has it take an instance back.
-    pub(super) fn withdraw(
-        &self,
-        connection: &Rc<Connection>,
-        service: &DataInfoId,
-        id: &RegisterId,
-    ) -> oneshot::Receiver<Word> {
-        let declared = self.declared(connection, service, id.clone());
-        self.ask(connection, Request::Withdraw(declared))
-    }
-
-    /// Sees to it that what was said of an instance is taken.
-    pub(super) async fn see_to(
-        &self,
-        connection: &Rc<Connection>,
-        service: &DataInfoId,
-        (id, text): (&RegisterId, &str),
-        answer: oneshot::Receiver<Word>,
-    ) -> Result<(), String> {
-        match taken(answer).await {
-            // It was taken back by a word that is later by a clock that is ahead: what is said from here on is later still.
-            Err(Untaken::Refused(Refusal::Superseded { .. })) => {
-                taken(self.put(connection, service, id, text)).await?;
-            }
-            told => told?,
+            taken(answer).await.map_err(|error| error.to_string())?;
         }
         Ok(())
     }
@@ -193,10 +151,11 @@ impl Nacos {
         let register_id = RegisterId::new(&format!("{}#{clusters}", connection.name));
         let wanted = self.wanted(clusters, false, false);
         if subscribes {
-            let list = self.follow(connection, service, (register_id, wanted), false);
+            let list = self.follow(connection, service, register_id, wanted, false);
             return list.await.map(Answer::Subscribed);
         }
-        taken(self.unfollow(connection, service, (register_id, wanted))).await?;
+        let answer = self.unfollow(connection, service, register_id, wanted);
+        taken(answer).await.map_err(|error| error.to_string())?;
         Ok(Answer::Unsubscribed)
     }
 
@@ -209,30 +168,16 @@ impl Nacos {
     ) -> Result<Bytes, String> {
         let number = connection.next_number();
         let register_id = RegisterId::new(&format!("{}?{number}", connection.name));
-        let seen = (register_id.clone(), wanted.clone());
-        let list = self.follow(connection, service, seen, true);
+        let list = self.follow(
+            connection,
+            service,
+            register_id.clone(),
+            wanted.clone(),
+            true,
+        );
         let list = list.await;
-        drop(self.unfollow(connection, service, (register_id, wanted)));
+        drop(self.unfollow(connection, service, register_id, wanted));
         list
-    }
-
-    /// The names of all services of a group that have instances, wherever in the cluster they are kept.
-    pub(super) async fn list_services(&self, group: &Service) -> Result<Vec<String>, String> {
-        let _seat = Seat::take(&self.lists, limits::NACOS_LISTS_MAX)
-            .ok_or("too many concurrent service list requests; retry")?;
-        let of = group.data_info_id(&mut self.names.borrow_mut());
-        match self.ask_control(Ask::Services(of)).await {
-            Some(AskResponse::Services(names)) => Ok(names),
-            _ => Err("service list not available: a node did not respond; retry".to_owned()),
-        }
-    }
-
-    /// What names mean that no service is called exactly; nothing unless every node says so.
-    pub(crate) async fn seek(&self, names: Vec<Sought>) -> Option<Vec<Found>> {
-        match self.ask_control(Ask::Named(names)).await? {
-            AskResponse::Named(found) => Some(found),
-            _ => None,
-        }
     }
 
     /// Subscribes, and waits for the first list.
@@ -240,21 +185,24 @@ impl Nacos {
         &self,
         connection: &Rc<Connection>,
         service: &Service,
-        (register_id, wanted): (RegisterId, Wanted),
+        register_id: RegisterId,
+        wanted: Wanted,
         is_once: bool,
     ) -> Result<Bytes, String> {
-        let data_info_id = service.data_info_id(&mut self.names.borrow_mut());
+        let data_info_id = service.data_info_id(&mut self.gateway.names.borrow_mut());
         let list = connection.await_list(register_id.clone(), is_once);
         let request = Request::Instances {
-            declared: self.declared(connection, &data_info_id, register_id.clone()),
+            declared: self
+                .gateway
+                .declared(connection, &data_info_id, register_id.clone()),
             wanted,
             registers: true,
         };
-        let list = match taken(self.ask(connection, request)).await {
+        let list = match taken(self.gateway.ask(connection, request)).await {
             Ok(()) => rt::within(limits::NACOS_LIST_MAX, list).await,
             Err(untaken) => {
                 connection.forget_list(&register_id);
-                return Err(untaken.into());
+                return Err(untaken.to_string());
             }
         };
         list.and_then(Result::ok).ok_or_else(|| {
@@ -267,54 +215,26 @@ impl Nacos {
         &self,
         connection: &Rc<Connection>,
         service: &Service,
-        (register_id, wanted): (RegisterId, Wanted),
+        register_id: RegisterId,
+        wanted: Wanted,
     ) -> oneshot::Receiver<Word> {
-        let data_info_id = service.data_info_id(&mut self.names.borrow_mut());
+        let data_info_id = service.data_info_id(&mut self.gateway.names.borrow_mut());
         let request = Request::Instances {
-            declared: self.declared(connection, &data_info_id, register_id),
+            declared: self
+                .gateway
+                .declared(connection, &data_info_id, register_id),
             wanted,
             registers: false,
         };
-        self.ask(connection, request)
+        self.gateway.ask(connection, request)
     }
 
     pub(super) fn wanted(&self, clusters: &str, only_healthy: bool, is_grouped: bool) -> Wanted {
         Wanted {
-            clusters: self.names.borrow_mut().intern(clusters),
+            clusters: self.gateway.names.borrow_mut().intern(clusters),
             only_healthy,
             is_grouped,
         }
-    }
-
-    pub(super) fn declared(
-        &self,
-        connection: &Connection,
-        data_info_id: &DataInfoId,
-        register_id: RegisterId,
-    ) -> Declared {
-        let zone = self.rules.worlds.zone_of(&register_id);
-        let zone = zone.map(|zone| self.names.borrow_mut().intern(zone));
-        Declared {
-            data_info_id: data_info_id.clone(),
-            register_id,
-            // An instance is whatever was said of it last, by whichever connection: none has versions to go by.
-            version: 1,
-            timestamp: i64::try_from(Clock::now().wall_ms).unwrap_or(i64::MAX),
-            zone: zone.unwrap_or_else(|| Name::clone(&self.rules.zone)),
-            app: Name::clone(&connection.app.borrow()),
-        }
-    }
-
-    /// Has the session hear a request.
-    pub(super) fn ask(
-        &self,
-        connection: &Rc<Connection>,
-        request: Request,
-    ) -> oneshot::Receiver<Word> {
-        let number = connection.next_number();
-        let answer = connection.await_answer(number);
-        self.note(connection, Heard::Asked { number, request });
-        answer
     }
 }
 
@@ -392,28 +312,4 @@ fn shortened(request: &Call) -> String {
         ),
     };
     text.chars().take(TRACED_CHARS).collect()
-}
-
-/// Why the session did not take something.
-pub(super) enum Untaken {
-    Refused(Refusal),
-    /// Nobody is there any more who could be told.
-    Over,
-}
-
-impl From<Untaken> for String {
-    fn from(untaken: Untaken) -> Self {
-        match untaken {
-            Untaken::Refused(refusal) => refusal.to_string(),
-            Untaken::Over => "the connection is closed".to_owned(),
-        }
-    }
-}
-
-pub(super) async fn taken(answer: oneshot::Receiver<Word>) -> Result<(), Untaken> {
-    match answer.await {
-        Ok(Word::Refused(refused)) => Err(Untaken::Refused(refused.refusal)),
-        Ok(_) => Ok(()),
-        Err(_) => Err(Untaken::Over),
-    }
 }

@@ -10,28 +10,17 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use rollcall_core::model::names::NodeId;
-use rollcall_core::protocol::nacos::{Form, Instance};
+use rollcall_core::protocol::nacos::Instance;
 use rollcall_io::executor::rt;
 use serde::{Deserialize, Serialize};
 
-use crate::runtime::messages::{Ask, AskResponse, Ticket, ToControl};
+use crate::runtime::messages::{Ask, AskResponse, Ticket, ToControl, Visit};
+use crate::session::gateway::Endpoints;
 
 use super::Nacos;
 
 /// Where clients ask servers of which they know no port.
 const USUAL_PORT: u16 = 8848;
-
-/// A request about an instance that is kept alive by beats.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Visit {
-    /// Its method.
-    pub(super) method: String,
-    /// The end of its path.
-    pub(super) what: String,
-    pub(super) form: Form,
-    /// Who asks.
-    pub(super) peer: SocketAddr,
-}
 
 /// What it is answered.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -78,7 +67,12 @@ impl Nacos {
 
     /// Has another node follow a request; nothing if it does not answer.
     pub(super) async fn pass_on(&self, home: NodeId, visit: &Visit) -> Option<Reply> {
-        match self.ask_control(Ask::Visit(home, visit.clone())).await? {
+        match self
+            .gateway
+            .control
+            .ask_control(Ask::Visit(home, visit.clone()))
+            .await?
+        {
             AskResponse::Visit(reply) => serde_json::from_slice(&reply).ok(),
             _ => None,
         }
@@ -88,9 +82,12 @@ impl Nacos {
     pub(crate) fn receive(self: &Rc<Self>, ticket: Ticket, visit: Visit) {
         let nacos = Rc::clone(self);
         rt::spawn(async move {
-            let reply = nacos.keep(&visit, (visit.peer, visit.peer)).await;
+            let reply = nacos.keep(&visit, Endpoints::both(visit.peer)).await;
             let reply = serde_json::to_vec(&reply).expect("texts and numbers");
-            nacos.tell_control(ToControl::Visited(ticket, reply));
+            nacos
+                .gateway
+                .control
+                .tell_control(ToControl::Visited(ticket, reply));
         });
     }
 }

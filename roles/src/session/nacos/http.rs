@@ -1,12 +1,9 @@
 //! The HTTP API of Nacos (`nacos.md` 2.9), for clients that hold no connection. What operators ask at this port is answered at their own.
 
-use std::net::SocketAddr;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use hyper::header::{HOST, HeaderValue, LOCATION};
-use hyper::http::uri::Authority;
-use hyper::{Method, StatusCode};
+use hyper::StatusCode;
 use rollcall_core::auth::Right;
 use rollcall_core::limits;
 use rollcall_core::protocol::nacos::form::Beat;
@@ -14,26 +11,18 @@ use rollcall_core::protocol::nacos::request::{Misunderstood, Page};
 use rollcall_core::protocol::nacos::{
     Form, Instance, PUBLIC, Persistent, Service, Settings, service_info,
 };
-use rollcall_io::http::{
-    self, Admitted, Http2, HttpLimits, HttpListener, HttpServer, Passage, Request, RequestHead,
-    Response, Urgency,
-};
+use rollcall_io::http::{Request, RequestHead, Response};
 use serde_json::json;
 
-use crate::admin::auth::access::is_of_a_browser;
-use crate::admin::is_for_operators;
-use crate::admin::params::Params;
-use crate::admin::reply;
+use crate::runtime::messages::Visit;
+use crate::session::gateway::{Endpoints, Refused, access};
 
 use super::api::{Answer, Call, INSTANCE_LIST, UNKNOWN};
-use super::home::{Reply, Visit};
-use super::plain::{DESCRIBED_AT, DESCRIPTION, SERVICES, is_plain};
-use super::{Ends, Nacos, rights, services};
+use super::home::Reply;
+use super::{Nacos, services};
 
 const INSTANCE: &str = "/nacos/v1/ns/instance";
 const SERVICE: &str = "/nacos/v1/ns/service";
-/// Where browsers look for a console.
-const CONSOLE_PATHS: [&str; 3] = ["/", "/nacos", "/nacos/"];
 /// Any name is one that clients may use; this is the one of whoever names none.
 const NAMESPACES: &str = r#"{"code":200,"message":null,"data":[{"namespace":"","namespaceShowName":"public","quota":0,"configCount":0,"type":0}]}"#;
 /// How often a client is to say that an instance lives, in milliseconds.
@@ -43,126 +32,12 @@ const TOKEN_TTL: u32 = 18_000;
 /// The beat is taken.
 const HEARD: u32 = 10_200;
 
-/// Answers on this executor from here on, also those who come from the operators' port.
-pub(super) fn start(
-    listeners: Vec<HttpListener>,
-    from_operators: Passage,
-    nacos: &Rc<Nacos>,
-) -> std::io::Result<HttpServer> {
-    let limits = HttpLimits::default().with_connections(limits::NACOS_HTTP_CONNECTIONS_MAX);
-    let server = HttpServer::start(listeners, limits, Door(Rc::clone(nacos)))?;
-    let guests = Guests {
-        door: Door(Rc::clone(nacos)),
-        home: from_operators.clone(),
-    };
-    server.take_in(from_operators, guests);
-    Ok(server)
-}
-
-struct Door(Rc<Nacos>);
-
-/// Why a request is not followed, as text.
-pub(super) struct Refused(pub(super) StatusCode, pub(super) String);
-
-impl From<Misunderstood> for Refused {
-    fn from(misunderstood: Misunderstood) -> Self {
-        Self(StatusCode::BAD_REQUEST, misunderstood.to_string())
-    }
-}
-
 fn bad(why: String) -> Refused {
     Refused(StatusCode::BAD_REQUEST, why)
 }
 
 fn unable(why: String) -> Refused {
     Refused(StatusCode::INTERNAL_SERVER_ERROR, why)
-}
-
-impl http::Service for Door {
-    type Known = ();
-
-    /// Whoever opens a page does not publish by that.
-    fn admit(&self, head: &RequestHead, _: SocketAddr) -> Result<Admitted<()>, Box<Response>> {
-        if head.method != Method::GET && is_of_a_browser(&head.headers) {
-            self.0.count_refused();
-            let why = "write requests from browsers are not allowed on this API".to_owned();
-            let refused = Refused(StatusCode::FORBIDDEN, why);
-            let call = Call::of(head.method.as_str(), head.uri.path(), &Form::default());
-            return Err(Box::new(call.response(refused.into())));
-        }
-        Ok(Admitted::Here {
-            known: (),
-            urgency: Urgency::Ordinary,
-        })
-    }
-
-    /// One open port is enough for those that can be told where to speak gRPC.
-    fn take_over(&self, connection: Http2) {
-        self.0.take_over(connection);
-    }
-
-    /// Clients write parameters into the address or into the body, whatever the method.
-    async fn answer(&self, (): (), request: Request) -> Response {
-        let head = &request.head;
-        let in_body = std::str::from_utf8(&request.body).unwrap_or_default();
-        let params = [head.uri.query(), Some(in_body)].map(Params::of_query);
-        let form = Form::new(params.iter().flat_map(Params::pairs));
-        let form = self.0.knowing(form, head);
-        if is_for_operators(head.uri.path()) {
-            return self.lead_to_operators(&request);
-        }
-        if head.method == Method::GET && CONSOLE_PATHS.contains(&head.uri.path()) {
-            return self.lead_to_console(&request);
-        }
-        if head.uri.path() == DESCRIBED_AT {
-            return reply::typed(reply::JSON, DESCRIPTION);
-        }
-        if let Some(behind) = head.uri.path().strip_prefix(SERVICES) {
-            return self.0.tell_plainly(behind, &form, &request).await;
-        }
-        let call = Call::of(head.method.as_str(), head.uri.path(), &form);
-        let ends = (request.peer, request.local);
-        let answer = match call.path.strip_prefix(INSTANCE) {
-            Some(what) if call.method != "GET" => {
-                let visit = Visit {
-                    method: call.method.clone(),
-                    what: what.to_owned(),
-                    form,
-                    peer: request.peer,
-                };
-                self.0.keep_at_home(&visit, ends).await.into()
-            }
-            _ => {
-                let told = self.tell(&call, &form, ends).await;
-                told.unwrap_or_else(Answer::from)
-            }
-        };
-        if answer.status.is_client_error() {
-            self.0.count_refused();
-        }
-        call.response(answer)
-    }
-}
-
-/// Those who came to the operators' port. What is not for clients is answered there.
-struct Guests {
-    door: Door,
-    home: Passage,
-}
-
-impl http::Service for Guests {
-    type Known = ();
-
-    fn admit(&self, head: &RequestHead, peer: SocketAddr) -> Result<Admitted<()>, Box<Response>> {
-        match is_plain(head.uri.path()) {
-            true => self.door.admit(head, peer),
-            false => Ok(Admitted::There(self.home.clone())),
-        }
-    }
-
-    async fn answer(&self, (): (), request: Request) -> Response {
-        self.door.answer((), request).await
-    }
 }
 
 impl From<Refused> for Answer {
@@ -202,7 +77,7 @@ fn json(body: impl Into<Bytes>) -> Answer {
 
 impl Nacos {
     /// Follows a request about an instance that is kept alive by beats, where its client is known.
-    async fn keep_at_home(self: &Rc<Self>, visit: &Visit, ends: Ends) -> Reply {
+    async fn keep_at_home(self: &Rc<Self>, visit: &Visit, ends: Endpoints) -> Reply {
         let instance = Beat::of_form(&visit.form).ok().map(|beat| beat.instance);
         if let Some(home) = instance.and_then(|instance| self.home_of(&instance))
             && let Some(reply) = self.pass_on(home, visit).await
@@ -213,9 +88,9 @@ impl Nacos {
     }
 
     /// Follows it here.
-    pub(super) async fn keep(self: &Rc<Self>, visit: &Visit, ends: Ends) -> Reply {
+    pub(super) async fn keep(self: &Rc<Self>, visit: &Visit, ends: Endpoints) -> Reply {
         let instance = Beat::of_form(&visit.form).ok().map(|beat| beat.instance);
-        let who = rights::shown_by(&visit.form);
+        let who = access::shown_by(&visit.form);
         if instance.is_some_and(|it| !self.is_left_to(&it, who)) {
             let why = "this address was registered with a different access key".to_owned();
             return Refused(StatusCode::FORBIDDEN, why).into();
@@ -224,9 +99,13 @@ impl Nacos {
         done.unwrap_or_else(Reply::from)
     }
 
-    async fn try_to_keep(self: &Rc<Self>, visit: &Visit, ends: Ends) -> Result<Reply, Refused> {
+    async fn try_to_keep(
+        self: &Rc<Self>,
+        visit: &Visit,
+        ends: Endpoints,
+    ) -> Result<Reply, Refused> {
         let form = &visit.form;
-        let who = rights::shown_by(form);
+        let who = access::shown_by(form);
         let service = Service::of_form(form)?;
         self.allow(form, Right::Publish, &service)?;
         let is_false = |text: &str| text.eq_ignore_ascii_case("false");
@@ -292,29 +171,46 @@ fn done() -> Reply {
     }
 }
 
-impl Door {
-    /// Says where operators are answered: there it is known who may do what.
-    fn lead_to_operators(&self, request: &Request) -> Response {
-        let at = SocketAddr::new(request.local.ip(), self.0.rules.operators_port);
-        let path = request.head.uri.path_and_query();
-        let to = format!("http://{at}{}", path.map_or("/", |path| path.as_str()));
-        redirect(StatusCode::TEMPORARY_REDIRECT, to)
-    }
+/// Renders an error in the format of the Nacos API version that the request uses.
+pub(crate) fn error_response(head: &RequestHead, error: Refused) -> Response {
+    let call = Call::of(head.method.as_str(), head.uri.path(), &Form::default());
+    call.response(error.into())
+}
 
-    /// Redirects to the console, under the host name by which the browser reached this port.
-    fn lead_to_console(&self, request: &Request) -> Response {
-        let port = self.0.rules.operators_port;
-        let host = request.head.headers.get(HOST);
-        let at = match host.and_then(|host| Authority::try_from(host.as_bytes()).ok()) {
-            Some(authority) => format!("{}:{port}", authority.host()),
-            None => SocketAddr::new(request.local.ip(), port).to_string(),
+impl Nacos {
+    /// Handles a request to the Nacos HTTP API.
+    pub(crate) async fn answer_http(self: &Rc<Self>, form: Form, request: &Request) -> Response {
+        let head = &request.head;
+        let call = Call::of(head.method.as_str(), head.uri.path(), &form);
+        let ends = Endpoints::of(request);
+        let answer = match call.path.strip_prefix(INSTANCE) {
+            Some(what) if call.method != "GET" => {
+                let visit = Visit {
+                    method: call.method.clone(),
+                    what: what.to_owned(),
+                    form,
+                    peer: request.peer,
+                };
+                self.keep_at_home(&visit, ends).await.into()
+            }
+            _ => {
+                let told = self.route(&call, &form, ends).await;
+                told.unwrap_or_else(Answer::from)
+            }
         };
-        let scheme = if request.is_sealed { "https" } else { "http" };
-        redirect(StatusCode::SEE_OTHER, format!("{scheme}://{at}/console"))
+        if answer.status.is_client_error() {
+            self.gateway.count_refused();
+        }
+        call.response(answer)
     }
 
     /// What can be asked of any node.
-    async fn tell(&self, call: &Call, form: &Form, ends: Ends) -> Result<Answer, Refused> {
+    async fn route(
+        self: &Rc<Self>,
+        call: &Call,
+        form: &Form,
+        ends: Endpoints,
+    ) -> Result<Answer, Refused> {
         match (call.method.as_str(), call.path.as_str()) {
             ("GET", INSTANCE) => {
                 let name = call.name("service", "serviceName");
@@ -327,7 +223,7 @@ impl Door {
             }
             ("GET", "/nacos/v1/ns/service/list") => {
                 let group = Service::group_of_form(form)?;
-                let names = self.0.list_services(&group).await.map_err(unable)?;
+                let names = self.gateway.list_services(&group).await.map_err(unable)?;
                 let page = Page::of_form(form).of(&names);
                 let of_page = call.name("doms", "services");
                 Ok(json(
@@ -342,19 +238,19 @@ impl Door {
                     method: "PUT".to_owned(),
                     what: String::new(),
                     form: form.clone().with("ephemeral", "false"),
-                    peer: ends.0,
+                    peer: ends.peer,
                 };
-                Ok(self.0.keep(&visit, ends).await.into())
+                Ok(self.keep(&visit, ends).await.into())
             }
             ("GET", "/nacos/serverlist") => Ok(Answer {
                 is_json: false,
-                ..json(self.0.servers(ends.1).join("\r\n"))
+                ..json(self.servers(ends.local).join("\r\n"))
             }),
             ("GET", "/nacos/v1/console/namespaces") => Ok(json(NAMESPACES)),
             // Clients that were given a name and a password ask for a token first.
             ("POST", "/nacos/v1/auth/login" | "/nacos/v1/auth/users/login") => {
                 let token = json!({
-                    "accessToken": self.0.log_in(form)?,
+                    "accessToken": self.log_in(form)?,
                     "tokenTtl": TOKEN_TTL,
                     "globalAdmin": false,
                     "username": form.value("username").unwrap_or_default(),
@@ -373,18 +269,22 @@ impl Door {
     }
 
     /// What is set of a service as a whole.
-    async fn set(&self, call: &Call, form: &Form, ends: Ends) -> Result<Answer, Refused> {
-        let Self(nacos) = self;
+    async fn set(
+        self: &Rc<Self>,
+        call: &Call,
+        form: &Form,
+        ends: Endpoints,
+    ) -> Result<Answer, Refused> {
         let service = Service::of_form(form)?;
-        nacos.allow(form, Right::Publish, &service)?;
-        let known = nacos.settings_of(&service);
+        self.allow(form, Right::Publish, &service)?;
+        let known = self.settings_of(&service);
         let has_hosts = || async {
             let list = self
                 .service(&form.clone().with("clusterName", ""), ends, 0)
                 .await?;
             Ok::<_, Refused>(service_info::has_hosts(&list))
         };
-        let id = service.data_info_id(&mut nacos.names.borrow_mut());
+        let id = service.data_info_id(&mut self.gateway.names.borrow_mut());
         let value = match call.method.as_str() {
             "GET" => {
                 if known.is_none() && !has_hosts().await? {
@@ -413,16 +313,20 @@ impl Door {
             _ => Some(services::changed(known.unwrap_or_default(), form).map_err(bad)?),
         };
         let value = value.map(|settings| settings.value());
-        let stored = nacos.store(Settings::id(&id), value, ends.0.ip());
+        let stored = self.store(Settings::id(&id), value, ends.peer.ip());
         stored.await.map_err(unable)?;
         Ok(done().into())
     }
 
     /// The service as JSON.
-    async fn service(&self, form: &Form, ends: Ends, port: u16) -> Result<Bytes, Refused> {
-        let Self(nacos) = self;
+    async fn service(
+        self: &Rc<Self>,
+        form: &Form,
+        ends: Endpoints,
+        port: u16,
+    ) -> Result<Bytes, Refused> {
         let service = Service::of_form(form)?;
-        nacos.allow(form, Right::Subscribe, &service)?;
+        self.allow(form, Right::Subscribe, &service)?;
         let is_so = |text: &str| text.eq_ignore_ascii_case("true");
         let clusters = form.value("clusters").or(form.value("clusterName"));
         let clusters = clusters.unwrap_or_default();
@@ -430,13 +334,18 @@ impl Door {
             return Err(Misunderstood::Bad("clusters").into());
         }
         let only_healthy = form.value("healthyOnly").is_some_and(is_so);
-        let wanted = nacos.wanted(clusters, only_healthy, true);
-        let list = nacos.poll(ends, port, &service, wanted).await;
+        let wanted = self.wanted(clusters, only_healthy, true);
+        let list = self.poll(ends, port, &service, wanted).await;
         Ok(service_info::alone(&list.map_err(unable)?))
     }
 
     /// One instance of a service, which is named so.
-    async fn one(&self, name: &str, form: &Form, ends: Ends) -> Result<Answer, Refused> {
+    async fn one(
+        self: &Rc<Self>,
+        name: &str,
+        form: &Form,
+        ends: Endpoints,
+    ) -> Result<Answer, Refused> {
         let meant = instance(form)?;
         let service = self.service(form, ends, 0).await?;
         let host = service_info::find_host(&service, &meant).ok_or_else(not_found)?;
@@ -452,18 +361,6 @@ impl Door {
         });
         Ok(json(told.to_string()))
     }
-}
-
-fn redirect(status: StatusCode, to: String) -> Response {
-    let mut response = reply::typed(reply::TEXT, format!("see {to}\n"));
-    *response.status_mut() = match HeaderValue::try_from(to) {
-        Ok(to) => {
-            response.headers_mut().insert(LOCATION, to);
-            status
-        }
-        Err(_) => StatusCode::BAD_REQUEST,
-    };
-    response
 }
 
 fn unserved() -> Refused {

@@ -16,7 +16,10 @@ use rollcall_core::protocol::nacos::{Form, Instance, Persistent, Service, Settin
 use rollcall_io::executor::rt;
 use rollcall_io::reach;
 
-use super::{Ask, AskResponse, Connection, Ends, Nacos, Seat};
+use crate::runtime::messages::{Ask, AskResponse};
+use crate::session::gateway::{Connection, Endpoints, RequestPermit};
+
+use super::Nacos;
 
 /// Whoever publishes them holds no connection.
 const NOBODY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -108,11 +111,11 @@ impl Nacos {
                 "persistent instance or service settings too large: limit is {bytes_max} bytes"
             ));
         }
-        let _seat = Seat::take(&self.kept.stores, limits::NACOS_STORES_MAX).ok_or(
+        let _seat = RequestPermit::take(&self.kept.stores, limits::NACOS_STORES_MAX).ok_or(
             "too many concurrent writes of persistent instances or service settings; retry",
         )?;
         let ask = Ask::Store(client, id, value);
-        match self.ask_control(ask).await {
+        match self.gateway.control.ask_control(ask).await {
             Some(AskResponse::Store(stored)) => stored,
             _ => Err("the node is too busy to store the change; retry".to_owned()),
         }
@@ -256,16 +259,19 @@ impl Nacos {
                 return tracing::warn!(target: "rollcall::nacos::persistent", reason, "cannot publish persistent instances");
             }
         };
-        let service = service.data_info_id(&mut self.names.borrow_mut());
+        let service = service.data_info_id(&mut self.gateway.names.borrow_mut());
         let (id, text) = (register_id(instance), instance.to_string());
         if is_over {
-            return drop(self.withdraw(&connection, &service, &id));
+            return drop(self.gateway.withdraw(&connection, &service, &id));
         }
-        let answer = self.put(&connection, &service, &id, &text);
+        let answer = self.gateway.put(&connection, &service, &id, &text);
         let nacos = Rc::clone(self);
         rt::spawn(async move {
-            let shown = nacos.see_to(&connection, &service, (&id, &text), answer);
-            if let Err(reason) = shown.await {
+            let shown = nacos
+                .gateway
+                .see_to(&connection, &service, &id, &text, answer);
+            if let Err(error) = shown.await {
+                let reason = error.to_string();
                 tracing::warn!(target: "rollcall::nacos::persistent", reason, text, "cannot publish a persistent instance");
             }
         });
@@ -282,8 +288,8 @@ impl Nacos {
         if let Some(known) = connection.as_ref() {
             return Ok(Rc::clone(known));
         }
-        let ends: Ends = (NOBODY, NOBODY);
-        Ok(Rc::clone(connection.insert(self.visit(ends, None)?)))
+        let ends = Endpoints::both(NOBODY);
+        Ok(Rc::clone(connection.insert(self.gateway.visit(ends)?)))
     }
 }
 

@@ -9,12 +9,17 @@ use bytes::Bytes;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{DataInfoId, RegisterId};
-use rollcall_core::protocol::nacos::{Service, Wanted};
+use rollcall_core::protocol::nacos::{Service, Wanted, datagram};
 use rollcall_io::clock::Clock;
 use rollcall_io::datagrams::Datagrams;
 use rollcall_io::net::EndedBy;
 
-use super::{Connection, Ends, Nacos};
+use crate::session::gateway::{Connection, Endpoints, Heard};
+
+use super::Nacos;
+
+/// Longest word by which a client takes a datagram.
+const ACKNOWLEDGEMENT_BYTES_MAX: usize = 256;
 
 /// By the address where each takes datagrams; its port is 0 if it takes none.
 pub(super) type Askers = RefCell<BTreeMap<SocketAddr, Rc<Asker>>>;
@@ -36,20 +41,22 @@ impl Nacos {
     /// A service as it is now. Whoever takes datagrams is told of each change for a while.
     pub(super) async fn poll(
         self: &Rc<Self>,
-        (peer, local): Ends,
+        ends: Endpoints,
         port: u16,
         service: &Service,
         wanted: Wanted,
     ) -> Result<Bytes, String> {
+        let Endpoints { peer, local } = ends;
         let asks_from = SocketAddr::new(peer.ip(), port);
-        let asks_from = match self.may_tell(asks_from) {
-            true => asks_from,
-            false => SocketAddr::new(peer.ip(), 0),
+        let asks_from = if self.may_tell(asks_from) {
+            asks_from
+        } else {
+            SocketAddr::new(peer.ip(), 0)
         };
-        let asker = self.asker((asks_from, local))?;
+        let asker = self.asker(asks_from, local)?;
         let now = Clock::monotonic();
         asker.asked_at.set(now);
-        let id = service.data_info_id(&mut self.names.borrow_mut());
+        let id = service.data_info_id(&mut self.gateway.names.borrow_mut());
         let key = (id, wanted.clone());
         let followed = match asker.follows.borrow_mut().get_mut(&key) {
             Some(followed) => {
@@ -70,7 +77,7 @@ impl Nacos {
             asked_at: now,
         };
         asker.follows.borrow_mut().insert(key.clone(), followed);
-        let list = self.follow(connection, service, (register_id, wanted), true);
+        let list = self.follow(connection, service, register_id, wanted, true);
         let list = list.await;
         if list.is_err() {
             asker.follows.borrow_mut().remove(&key);
@@ -91,8 +98,8 @@ impl Nacos {
             follows.borrow_mut().retain(|(_, wanted), followed| {
                 let stays = is_asked(followed.asked_at);
                 if !stays {
-                    let what = (followed.register_id.clone(), wanted.clone());
-                    drop(self.unfollow(connection, &followed.service, what));
+                    let id = followed.register_id.clone();
+                    drop(self.unfollow(connection, &followed.service, id, wanted.clone()));
                 }
                 stays
             });
@@ -113,7 +120,7 @@ impl Nacos {
                 && askers.range(of_address).count() < limits::NACOS_TOLD_PER_ADDRESS_MAX
     }
 
-    fn asker(self: &Rc<Self>, (peer, local): Ends) -> Result<Rc<Asker>, String> {
+    fn asker(self: &Rc<Self>, peer: SocketAddr, local: SocketAddr) -> Result<Rc<Asker>, String> {
         let mut askers = self.askers.borrow_mut();
         let known = askers.get(&peer);
         if let Some(known) = known.filter(|it| !it.connection.line.is_cut()) {
@@ -122,12 +129,42 @@ impl Nacos {
         // Datagrams go nowhere but to the address that asks: nobody can have them sent to others.
         let datagrams = (peer.port() != 0).then(|| Datagrams::between(local.ip(), peer));
         let datagrams = datagrams.transpose().map_err(|error| error.to_string())?;
+        let nacos = Rc::clone(self);
+        let serve = async move |connection: &Rc<Connection>| nacos.attend(connection).await;
+        let connection = self.gateway.visit_with(Endpoints { peer, local }, serve)?;
+        connection.datagrams.replace(datagrams.map(Rc::new));
         let asker = Rc::new(Asker {
-            connection: self.visit((peer, local), datagrams)?,
+            connection,
             asked_at: Cell::default(),
             follows: RefCell::default(),
         });
         askers.insert(peer, Rc::clone(&asker));
         Ok(asker)
+    }
+
+    /// Hears what a client without a connection takes of what it is told, until it is forgotten.
+    async fn attend(&self, visitor: &Rc<Connection>) -> EndedBy {
+        let datagrams = visitor.datagrams.borrow().clone();
+        let mut answer = [0; ACKNOWLEDGEMENT_BYTES_MAX];
+        loop {
+            let answer = async {
+                match &datagrams {
+                    Some(datagrams) => datagrams.receive(&mut answer).await,
+                    None => std::future::pending().await,
+                }
+            };
+            match visitor.line.unless_cut(answer).await {
+                Ok(Ok(answer)) => {
+                    if let Some(number) = datagram::taken(answer) {
+                        let is_taken = true;
+                        self.gateway
+                            .note(visitor, Heard::Acknowledged { number, is_taken });
+                    }
+                }
+                // Nobody is there any more who takes datagrams.
+                Ok(Err(_)) => return EndedBy::Peer,
+                Err(ended_by) => return ended_by,
+            }
+        }
     }
 }

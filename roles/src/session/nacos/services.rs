@@ -17,7 +17,7 @@ use super::Nacos;
 impl Nacos {
     /// What is set of a service; nothing if nobody has set something.
     pub(super) fn settings_of(&self, service: &Service) -> Option<Settings> {
-        let service = service.data_info_id(&mut self.names.borrow_mut());
+        let service = service.data_info_id(&mut self.gateway.names.borrow_mut());
         self.settings.borrow().get(&service).cloned()
     }
 
@@ -46,8 +46,13 @@ impl Nacos {
             rt::sleep(limits::NACOS_SETTINGS_KNOWN_AFTER).await;
             // Bounded by what is stored, which is bounded.
             nacos.renewed.borrow_mut().push(service);
-            nacos.ringer.ring_if_asleep();
+            nacos.gateway.ringer.ring_if_asleep();
         });
+    }
+
+    /// Whether some lists must be pushed again.
+    pub(crate) fn has_renewed(&self) -> bool {
+        !self.renewed.borrow().is_empty()
     }
 
     /// The services whose lists are to go out again.

@@ -14,9 +14,10 @@ use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::net::EndedBy;
 
-use super::calls::taken;
-use super::http::Refused;
-use super::{Connection, Ends, Nacos, rights};
+use crate::session::gateway::requests::taken;
+use crate::session::gateway::{Connection, Endpoints, Refused, access};
+
+use super::HttpApi;
 
 /// Unless its provider says otherwise.
 const USUAL: Duration = Duration::from_secs(30);
@@ -32,16 +33,17 @@ pub(super) struct Lease {
     ttl: Duration,
 }
 
-impl Nacos {
+impl HttpApi {
     /// Has a service provided by `value` for a while; says for how long.
     pub(super) async fn lease(
         self: &Rc<Self>,
         service: DataInfoId,
-        (provider, value): (&str, &str),
+        provider: &str,
+        value: &str,
         form: &Form,
-        ends: Ends,
+        ends: Endpoints,
     ) -> Result<Duration, Refused> {
-        self.allow_id(form, Right::Publish, &service)?;
+        self.gateway.allow_id(form, Right::Publish, &service)?;
         let ttl = match form.value("ttl").map(str::parse) {
             None => USUAL,
             Some(Ok(seconds)) if (1..=LONGEST.as_secs()).contains(&seconds) => {
@@ -52,7 +54,7 @@ impl Nacos {
                 return Err(Refused(StatusCode::BAD_REQUEST, why));
             }
         };
-        let key = (service, self.provider_id(provider, rights::shown_by(form)));
+        let key = (service, self.provider_id(provider, access::shown_by(form)));
         let known = self.leases.borrow().get(&key).map(|lease| {
             let is_over = lease.connection.line.is_cut();
             (Rc::clone(&lease.connection), is_over, lease.value == value)
@@ -60,15 +62,18 @@ impl Nacos {
         let unable = |why| Refused(StatusCode::SERVICE_UNAVAILABLE, why);
         let (connection, is_said) = match known {
             Some((connection, false, is_same)) => (connection, is_same),
-            _ => (self.visit(ends, None).map_err(unable)?, false),
+            _ => (self.gateway.visit(ends).map_err(unable)?, false),
         };
         if !is_said {
             let (service, id) = &key;
-            let answer = self.put(&connection, service, id, value);
-            let seen = self.see_to(&connection, service, (id, value), answer).await;
+            let answer = self.gateway.put(&connection, service, id, value);
+            let seen = self
+                .gateway
+                .see_to(&connection, service, id, value, answer)
+                .await;
             if let Err(why) = seen {
                 connection.line.cut(EndedBy::Peer);
-                return Err(unable(why));
+                return Err(unable(why.to_string()));
             }
         }
         let lease = Lease {
@@ -89,34 +94,36 @@ impl Nacos {
         provider: &str,
         form: &Form,
     ) -> Result<(), Refused> {
-        self.allow_id(form, Right::Publish, &service)?;
-        let key = (service, self.provider_id(provider, rights::shown_by(form)));
+        self.gateway.allow_id(form, Right::Publish, &service)?;
+        let key = (service, self.provider_id(provider, access::shown_by(form)));
         let Some(lease) = self.leases.borrow_mut().remove(&key) else {
             let why = "provider not found: it was not registered on this node with this access key, or its TTL expired";
             return Err(Refused(StatusCode::NOT_FOUND, why.to_owned()));
         };
-        self.take_out(&key, &lease.connection).await;
+        let (service, id) = &key;
+        self.take_out(service, id, &lease.connection).await;
         Ok(())
     }
 
-    async fn take_out(&self, (service, id): &(DataInfoId, RegisterId), by: &Rc<Connection>) {
+    async fn take_out(&self, service: &DataInfoId, id: &RegisterId, by: &Rc<Connection>) {
         // What nobody takes back ends with the connection.
-        let _ = taken(self.withdraw(by, service, id)).await;
+        let _ = taken(self.gateway.withdraw(by, service, id)).await;
         by.line.cut(EndedBy::Peer);
     }
 
     /// Takes out those whose time is over.
     pub(super) fn look_at_leases(self: &Rc<Self>, now: Instant) {
         // Nobody could say it again while this core stood still.
-        let heard_all_since = self.stood_still_at.get();
+        let heard_all_since = self.gateway.last_stall();
         self.leases.borrow_mut().retain(|key, lease| {
             let connection = &lease.connection;
             // Its own silence says nothing.
             connection.be_heard(now);
             let is_over = now.since(lease.said_at.max(heard_all_since)) >= lease.ttl;
             if is_over {
-                let (nacos, key, by) = (Rc::clone(self), key.clone(), Rc::clone(connection));
-                rt::spawn(async move { nacos.take_out(&key, &by).await });
+                let (api, (service, id), by) =
+                    (Rc::clone(self), key.clone(), Rc::clone(connection));
+                rt::spawn(async move { api.take_out(&service, &id, &by).await });
             }
             !is_over && !connection.line.is_cut()
         });

@@ -8,6 +8,10 @@
 //! DELETE /v1/services/NAME/PROVIDER         no more
 //! ```
 
+mod changes;
+mod compression;
+mod leases;
+
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::rc::Rc;
@@ -23,8 +27,8 @@ use hyper::{HeaderMap, StatusCode};
 use percent_encoding::percent_decode_str;
 use rollcall_core::auth::Right;
 use rollcall_core::limits;
+use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{DataInfoId, RegisterId};
-use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::nacos::{Form, Service};
 use rollcall_core::session::request::Request as Word;
 use rollcall_io::clock::Clock;
@@ -34,16 +38,18 @@ use rollcall_io::net::EndedBy;
 use serde_json::json;
 
 use crate::admin::reply;
+use crate::session::gateway::requests::taken;
+use crate::session::gateway::{Connection, Endpoints, Gateway, List, Lists, Refused};
 
-use super::calls::taken;
-use super::http::Refused;
-use super::{Connection, Ends, List, Lists, Nacos, changes};
+use changes::Once;
+use compression::Packed;
+use leases::Leases;
 
 /// How all these paths begin.
 pub(super) const SERVICES: &str = "/v1/services";
 /// All of this for programs.
 pub(super) const DESCRIBED_AT: &str = "/v1/openapi.json";
-pub(super) const DESCRIPTION: &str = include_str!("../../../openapi.json");
+pub(super) const DESCRIPTION: &str = include_str!("../../openapi.json");
 /// What comes again and again.
 const EVENTS: &str = "text/event-stream";
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
@@ -58,7 +64,7 @@ pub(crate) fn is_plain(path: &str) -> bool {
 }
 
 /// What is asked for, by its path.
-pub(super) enum Path {
+enum Path {
     Services,
     Service(String),
     Provider(String, String),
@@ -66,7 +72,7 @@ pub(super) enum Path {
 
 impl Path {
     /// Nothing if there is no such path.
-    pub(super) fn of(behind: &str) -> Option<Self> {
+    fn of(behind: &str) -> Option<Self> {
         let part = |text: &str| {
             let text = percent_decode_str(text).decode_utf8().ok()?;
             let is_name = !text.trim().is_empty() && text.len() <= limits::NAME_BYTES_MAX;
@@ -93,7 +99,7 @@ impl Path {
 
 /// Somebody who reads one list after the other: only the newest waits.
 #[derive(Default)]
-pub(super) struct Reader {
+struct Reader {
     next: RefCell<Option<List>>,
     is_over: Cell<bool>,
     waker: RefCell<Option<Waker>>,
@@ -134,7 +140,7 @@ impl Reader {
 
 /// A service that is followed until this is dropped.
 struct Following {
-    nacos: Rc<Nacos>,
+    api: Rc<HttpApi>,
     connection: Rc<Connection>,
     reader: Rc<Reader>,
 }
@@ -143,7 +149,7 @@ impl Following {
     /// Its next version, the first at once; nothing when this node tells no more.
     async fn next(&self) -> Option<List> {
         let list = self.reader.next().await?;
-        self.nacos.settle(&self.connection, list.number);
+        self.api.gateway.settle(&self.connection, list.number);
         Some(list)
     }
 
@@ -169,7 +175,7 @@ impl Following {
     /// What is told of a list to those who know the one before: the same bytes for all of them.
     fn event(&self, before: Option<&Bytes>, list: &List) -> Bytes {
         let of: Vec<_> = before.into_iter().chain([&list.json]).collect();
-        let event = self.nacos.events.made(&of, || {
+        let event = self.api.events.made(&of, || {
             let change = before.and_then(|before| changes::between(before, &list.json));
             let (event, data) = match &change {
                 Some(change) => ("change", change),
@@ -188,7 +194,33 @@ impl Drop for Following {
     }
 }
 
-impl Nacos {
+/// The `/v1` API of one core.
+pub(crate) struct HttpApi {
+    gateway: Rc<Gateway>,
+    leases: Leases,
+    /// The latest server-sent event, shared by all streams of the same list.
+    events: Once,
+    /// The latest compressed list in each encoding.
+    packed: Packed,
+}
+
+impl HttpApi {
+    pub(super) fn new(gateway: Rc<Gateway>) -> Self {
+        Self {
+            gateway,
+            leases: Leases::default(),
+            events: Once::default(),
+            packed: Packed::default(),
+        }
+    }
+
+    /// Expires leases and clears the caches.
+    pub(super) fn sweep(self: &Rc<Self>, now: Instant) {
+        self.look_at_leases(now);
+        self.events.forget();
+        self.packed.forget();
+    }
+
     /// Answers a request for one of these paths.
     pub(super) async fn tell_plainly(
         self: &Rc<Self>,
@@ -198,7 +230,7 @@ impl Nacos {
     ) -> Response {
         let told = self.try_to_tell(behind, form, request).await;
         told.unwrap_or_else(|Refused(status, why)| {
-            self.count_refused();
+            self.gateway.count_refused();
             let outcome = json!({"success": false, "message": why});
             reply::json_with(status, &outcome)
         })
@@ -213,7 +245,7 @@ impl Nacos {
         let path = Path::of(behind);
         let path =
             path.ok_or_else(|| no(StatusCode::NOT_FOUND, "unknown path; see /v1/openapi.json"))?;
-        let ends = (request.peer, request.local);
+        let ends = Endpoints::of(request);
         let method = request.head.method.as_str();
         if !path.methods().split(", ").any(|it| it == method) {
             let why = format!("method not allowed; use {}", path.methods());
@@ -225,13 +257,13 @@ impl Nacos {
                 let group = form.clone().with("groupName", part("group"));
                 let group = group.with("namespaceId", part("instanceId"));
                 let group = Service::group_of_form(&group)?;
-                let names = self.list_services(&group).await;
+                let names = self.gateway.list_services(&group).await;
                 let names = names.map_err(|why| no(StatusCode::SERVICE_UNAVAILABLE, &why))?;
                 Ok(reply::json(&names))
             }
             (_, Path::Service(name)) => {
                 let service = self.named(&name, form);
-                self.allow_id(form, Right::Subscribe, &service)?;
+                self.gateway.allow_id(form, Right::Subscribe, &service)?;
                 self.read_plainly(service, form, &request.head.headers, ends)
                     .await
             }
@@ -245,7 +277,7 @@ impl Nacos {
                     )
                 })?;
                 let value = if value.is_empty() { &provider } else { value };
-                let ttl = self.lease(service, (&provider, value), form, ends).await?;
+                let ttl = self.lease(service, &provider, value, form, ends).await?;
                 Ok(reply::json(&json!({"success": true, "ttl": ttl.as_secs()})))
             }
             (_, Path::Provider(name, provider)) => {
@@ -259,14 +291,14 @@ impl Nacos {
     fn named(&self, name: &str, form: &Form) -> DataInfoId {
         let [instance_id, group] =
             ["instanceId", "group"].map(|part| form.value(part).unwrap_or_default());
-        let mut names = self.names.borrow_mut();
+        let mut names = self.gateway.names.borrow_mut();
         names.data_info_id(name, instance_id, group)
     }
 
     /// By what id nodes know a provider: with a key nobody else's.
-    pub(super) fn provider_id(&self, provider: &str, who: &str) -> RegisterId {
+    fn provider_id(&self, provider: &str, who: &str) -> RegisterId {
         let id = rollcall_core::protocol::json::register_id(provider);
-        let owner = (!who.is_empty()).then(|| self.keys.borrow().owner(who));
+        let owner = (!who.is_empty()).then(|| self.gateway.keys().borrow().owner(who));
         owner
             .flatten()
             .map_or(id.clone(), |owner| id.owned_by(owner))
@@ -277,7 +309,7 @@ impl Nacos {
         service: DataInfoId,
         form: &Form,
         headers: &HeaderMap,
-        ends: Ends,
+        ends: Endpoints,
     ) -> Result<Response, Refused> {
         let following = self.follow_plainly(service, ends).await?;
         let said = |name| headers.get(name)?.to_str().ok();
@@ -328,32 +360,25 @@ impl Nacos {
     async fn follow_plainly(
         self: &Rc<Self>,
         service: DataInfoId,
-        ends: Ends,
+        ends: Endpoints,
     ) -> Result<Following, Refused> {
-        let connection = self.visit(ends, None).map_err(|why| silent(&why))?;
+        let connection = self.gateway.visit(ends).map_err(|why| silent(&why))?;
         let reader = Rc::new(Reader::default());
         connection.reader.replace(Some(Rc::clone(&reader) as _));
         let register_id = RegisterId::new(&connection.name);
         let request = Word::Plain {
-            declared: self.declared(&connection, &service, register_id),
+            declared: self.gateway.declared(&connection, &service, register_id),
             registers: true,
         };
         let following = Following {
-            nacos: Rc::clone(self),
+            api: Rc::clone(self),
             connection,
             reader,
         };
-        let asked = self.ask(&following.connection, request);
-        taken(asked)
-            .await
-            .map_err(|why| silent(&String::from(why)))?;
+        let asked = self.gateway.ask(&following.connection, request);
+        taken(asked).await.map_err(|why| silent(&why.to_string()))?;
         Ok(following)
     }
-}
-
-/// What somebody sees who may see nobody.
-pub(super) fn nothing(service: &DataInfoId, version: DatumVersion) -> Bytes {
-    rollcall_core::protocol::json::encode(service, version, std::iter::empty()).into()
 }
 
 fn tagged(mut response: Response, list: &List) -> Response {

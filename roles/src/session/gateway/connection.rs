@@ -14,9 +14,37 @@ use rollcall_core::session::answer::Answer;
 use rollcall_core::session::request::Request;
 use rollcall_io::datagrams::Datagrams;
 use rollcall_io::grpc::Line;
+use rollcall_io::http;
 use rollcall_io::net::{AppPlace, EndedBy};
 
-use super::Lists;
+use super::list::Lists;
+
+/// The two addresses of a client connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Endpoints {
+    /// The client's address.
+    pub(crate) peer: SocketAddr,
+    /// The address of this node that the client connected to.
+    pub(crate) local: SocketAddr,
+}
+
+impl Endpoints {
+    /// The endpoints of a client that has no socket on this node and is identified by `address`.
+    pub(crate) fn both(address: SocketAddr) -> Self {
+        Self {
+            peer: address,
+            local: address,
+        }
+    }
+
+    /// The endpoints of the connection that carried an HTTP request.
+    pub(crate) fn of(request: &http::Request) -> Self {
+        Self {
+            peer: request.peer,
+            local: request.local,
+        }
+    }
+}
 
 /// What a core hears of one of these clients, in order.
 #[derive(Debug)]
@@ -37,26 +65,26 @@ pub(crate) enum Heard {
 
 pub(crate) struct Connection {
     pub(crate) id: ConnectId,
-    pub(super) peer: SocketAddr,
+    pub(crate) peer: SocketAddr,
     /// What it is told to be called, another for each connection there ever was.
-    pub(super) name: String,
-    pub(super) app: RefCell<Name>,
+    pub(crate) name: String,
+    pub(crate) app: RefCell<Name>,
     /// By whose key or certificate it came.
-    pub(super) who: RefCell<Option<Box<str>>>,
+    pub(crate) who: RefCell<Option<Box<str>>>,
     /// What else it told of itself.
-    pub(super) told: RefCell<Introduction>,
+    pub(crate) told: RefCell<Introduction>,
     /// It is one of those that its application may have.
-    pub(super) place: RefCell<Option<AppPlace>>,
+    pub(crate) place: RefCell<Option<AppPlace>>,
     /// It was asked to go to another server, and has until then.
-    pub(super) leaves_by: Cell<Option<Instant>>,
-    pub(super) line: Rc<Line>,
+    pub(crate) leaves_by: Cell<Option<Instant>>,
+    pub(crate) line: Rc<Line>,
     /// How it is told of what it follows, if it holds no connection.
-    pub(super) datagrams: RefCell<Option<Rc<Datagrams>>>,
+    pub(crate) datagrams: RefCell<Option<Rc<Datagrams>>>,
     /// Whoever reads its lists here.
-    pub(super) reader: RefCell<Option<Rc<dyn Lists>>>,
-    pub(super) heard_at: Cell<Instant>,
+    pub(crate) reader: RefCell<Option<Rc<dyn Lists>>>,
+    pub(crate) heard_at: Cell<Instant>,
     /// It was asked whether it lives.
-    pub(super) probed_at: Cell<Option<Instant>>,
+    pub(crate) probed_at: Cell<Option<Instant>>,
     /// What the core has yet to hear.
     unheard: RefCell<VecDeque<Heard>>,
     /// Somebody will look at `unheard`.
@@ -104,13 +132,13 @@ impl Connection {
         }
     }
 
-    pub(super) fn be_heard(&self, now: Instant) {
+    pub(crate) fn be_heard(&self, now: Instant) {
         self.heard_at.set(now);
         self.probed_at.set(None);
     }
 
     /// Another number than all before.
-    pub(super) fn next_number(&self) -> u32 {
+    pub(crate) fn next_number(&self) -> u32 {
         self.numbers.set(self.numbers.get().wrapping_add(1));
         self.numbers.get()
     }
@@ -147,15 +175,16 @@ impl Connection {
     }
 
     /// These are its instances of a service from here on; gives those that were.
-    pub(super) fn replace(
+    pub(crate) fn replace(
         &self,
         service: &DataInfoId,
         instances: BTreeSet<RegisterId>,
     ) -> BTreeSet<RegisterId> {
         let mut published = self.published.borrow_mut();
-        let former = match instances.is_empty() {
-            true => published.remove(service),
-            false => published.insert(service.clone(), instances),
+        let former = if instances.is_empty() {
+            published.remove(service)
+        } else {
+            published.insert(service.clone(), instances)
         };
         former.unwrap_or_default()
     }
@@ -169,7 +198,7 @@ impl Connection {
         told
     }
 
-    pub(super) fn answered(&self, number: u32, answer: Answer) {
+    pub(crate) fn answered(&self, number: u32, answer: Answer) {
         if let Some(waiting) = self.answers.borrow_mut().remove(&number) {
             // Whoever asked may have given up.
             let _ = waiting.send(answer);
@@ -177,7 +206,7 @@ impl Connection {
     }
 
     /// The list that the first push of this subscription shows.
-    pub(super) fn await_list(
+    pub(crate) fn await_list(
         &self,
         register_id: RegisterId,
         is_once: bool,
@@ -189,13 +218,13 @@ impl Connection {
     }
 
     /// Nobody waits for it any more.
-    pub(super) fn forget_list(&self, register_id: &RegisterId) {
+    pub(crate) fn forget_list(&self, register_id: &RegisterId) {
         self.lists.borrow_mut().remove(register_id);
     }
 
     /// Gives a list to those who wait for it. True if nobody else is to be told: a client that subscribes anew after it lost its connection
     /// throws the answer away and goes by what it is pushed.
-    pub(super) fn give(&self, register_ids: &[RegisterId], list: &Bytes) -> bool {
+    pub(crate) fn give(&self, register_ids: &[RegisterId], list: &Bytes) -> bool {
         let mut lists = self.lists.borrow_mut();
         let mut is_all = true;
         for register_id in register_ids {

@@ -47,9 +47,10 @@ impl Packing {
         let of_others = weight("*").unwrap_or(0.0);
         let of_plain = weight("identity").unwrap_or(0.0);
         let of = |packing: Self| weight(packing.name()).unwrap_or(of_others);
-        let liked = match of(Self::Gzip) > of(Self::Zstd) {
-            true => Self::Gzip,
-            false => Self::Zstd,
+        let liked = if of(Self::Gzip) > of(Self::Zstd) {
+            Self::Gzip
+        } else {
+            Self::Zstd
         };
         (of(liked) > 0.0 && of(liked) >= of_plain).then_some(liked)
     }

@@ -1,0 +1,191 @@
+//! The gateway of one core, together with the Nacos and `/v1` front ends on top of it.
+//!
+//! The worker calls this type for everything that involves more than one of them: startup, shutdown, timers and the session's output.
+
+use std::cell::{Cell, RefCell};
+use std::net::{IpAddr, TcpListener};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use rollcall_core::auth::Keys;
+use rollcall_core::cluster::link::Secret;
+use rollcall_core::engine::ClientEffect;
+use rollcall_core::limits;
+use rollcall_core::machine::{Instant, Now};
+use rollcall_core::model::names::{CoreId, Name};
+use rollcall_core::protocol::nacos::{Worlds, response};
+use rollcall_core::session::Session;
+use rollcall_core::support::tables::Seed;
+use rollcall_io::executor::{Ringer, rt};
+use rollcall_io::http::{HttpListener, HttpServer, Passage};
+use rollcall_io::net::{Admission, EndedBy, Settings, TransportKind};
+
+use super::gateway::{Gateway, GatewayOptions};
+use super::http::HttpApi;
+use super::http_port::HttpPort;
+use super::nacos::Nacos;
+
+/// What operators have set about these clients.
+#[derive(Clone, Debug)]
+pub(crate) struct ApiOptions {
+    /// Of publishers whose client knows no zones.
+    pub(crate) zone: Name,
+    /// How they and others see each other.
+    pub(crate) worlds: Worlds,
+    /// What clients at these addresses ask is written to the log.
+    pub(crate) traced: Arc<[IpAddr]>,
+    /// Where operators ask what they ask other servers at the clients' port.
+    pub(crate) operators_port: u16,
+    /// From which the secrets of keys are reckoned.
+    pub(crate) root: Option<Secret>,
+    /// Whether nobody may do anything without a key.
+    pub(crate) demands_keys: bool,
+}
+
+/// Where Nacos clients of a core arrive.
+#[derive(Debug, Default)]
+pub(crate) struct ApiListeners {
+    pub(crate) grpc: Vec<TcpListener>,
+    /// On one core of a node: what is kept alive by beats must be known where they arrive.
+    pub(crate) http: Vec<HttpListener>,
+    /// On the same: by it come those who ask for services at the operators' port.
+    pub(crate) from_operators: Option<Passage>,
+}
+
+/// The gateway, the Nacos front end and the `/v1` API of one core.
+pub(crate) struct ClientApis {
+    pub(crate) gateway: Rc<Gateway>,
+    pub(crate) nacos: Rc<Nacos>,
+    http: Rc<HttpApi>,
+    /// Serves both HTTP APIs, on one core of the node.
+    http_server: RefCell<Option<HttpServer>>,
+    admin_port: u16,
+    swept_at: Cell<Instant>,
+}
+
+impl ClientApis {
+    /// Creates the front ends without listeners. They wake the worker through `ringer`.
+    pub(crate) fn new(
+        core: CoreId,
+        ringer: Ringer,
+        seed: Seed,
+        options: ApiOptions,
+        admission: Arc<Admission>,
+    ) -> Rc<Self> {
+        let keys = if options.demands_keys {
+            Keys::demanded(options.root)
+        } else {
+            Keys::new(options.root)
+        };
+        let gateway_options = GatewayOptions {
+            zone: options.zone,
+            worlds: options.worlds,
+            keys,
+            admission,
+        };
+        let gateway = Rc::new(Gateway::new(core, ringer, seed, gateway_options));
+        Rc::new(Self {
+            nacos: Rc::new(Nacos::new(Rc::clone(&gateway), options.traced)),
+            http: Rc::new(HttpApi::new(Rc::clone(&gateway))),
+            gateway,
+            http_server: RefCell::default(),
+            admin_port: options.operators_port,
+            swept_at: Cell::default(),
+        })
+    }
+
+    /// Starts accepting clients.
+    pub(crate) fn serve(
+        &self,
+        listeners: ApiListeners,
+        transport: TransportKind,
+        settings: Settings,
+    ) -> std::io::Result<()> {
+        let ApiListeners {
+            grpc,
+            http,
+            from_operators,
+        } = listeners;
+        let has_none = grpc.is_empty() && http.is_empty();
+        if let Some(from_operators) = from_operators {
+            let port = HttpPort {
+                gateway: Rc::clone(&self.gateway),
+                nacos: Rc::clone(&self.nacos),
+                http: Rc::clone(&self.http),
+                admin_port: self.admin_port,
+            };
+            self.http_server
+                .replace(Some(port.start(http, from_operators)?));
+        }
+        if has_none {
+            return Ok(());
+        }
+        self.nacos.serve_grpc(grpc, transport, settings)
+    }
+
+    /// Closes the listeners, at the start of a drain.
+    pub(crate) fn stop_accepting(&self) {
+        self.nacos.stop_accepting();
+        if let Some(server) = self.http_server.take() {
+            rt::spawn(async {
+                // Clients whose requests are cut off retry on another node.
+                let _ = server.stop(limits::NACOS_LIST_MAX).await;
+            });
+        }
+    }
+
+    /// Whether nothing is queued for the worker.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.gateway.is_quiet() && !self.nacos.has_renewed()
+    }
+
+    /// Returns whether the core may sleep. If it may, any further client input wakes it.
+    pub(crate) fn prepare_sleep(&self, now: Now, deadline: Option<Instant>) -> bool {
+        self.is_quiet() && self.nacos.prepare_sleep(now, deadline)
+    }
+
+    /// Carries out what the session wants of one of these connections.
+    pub(crate) fn perform(&self, effect: ClientEffect, session: &mut Session) {
+        let Some(connection) = self.gateway.find(effect.connect_id()) else {
+            return;
+        };
+        match effect {
+            ClientEffect::Answer {
+                reply_to, answer, ..
+            } => connection.answered(reply_to.request_id, answer),
+            ClientEffect::Push { request_id, .. } => {
+                if let Some(push) = self.gateway.take_push(&connection, request_id, session) {
+                    self.nacos.push(&connection, request_id, push);
+                }
+            }
+            ClientEffect::Resume(_) => self.gateway.list(connection),
+            ClientEffect::Close(_) => connection.line.cut(EndedBy::Operator),
+        }
+    }
+
+    /// Runs the periodic sweep if it is due: heartbeat and lease expiry, health checks and liveness probes.
+    pub(crate) fn look(&self, now: Instant) {
+        if self.gateway.connections() == 0
+            || now.since(self.swept_at.get()) < limits::NACOS_LOOK_EVERY
+        {
+            return;
+        }
+        self.swept_at.set(now);
+        self.nacos.sweep(now);
+        self.http.sweep(now);
+        // Last, because the sweeps above mark the connections of connectionless clients as active.
+        self.gateway.check_liveness(now, response::detect);
+    }
+
+    /// When the next sweep is due.
+    pub(crate) fn next_timeout(&self) -> Option<Instant> {
+        let has_some = self.gateway.connections() > 0;
+        has_some.then(|| self.swept_at.get() + limits::NACOS_LOOK_EVERY)
+    }
+
+    /// Restarts all idle timers after a stall of this core.
+    pub(crate) fn stood_still(&self, now: Now) {
+        self.nacos.stood_still(now);
+        self.gateway.stood_still(now.monotonic);
+    }
+}
