@@ -241,9 +241,10 @@ impl Conversation {
             // A second head can only end a call.
             return Err(Fault::Protocol);
         }
-        match ends {
-            true => self.on_end(call, out, tell),
-            false => Ok(()),
+        if ends {
+            self.on_end(call, out, tell)
+        } else {
+            Ok(())
         }
     }
 
@@ -320,9 +321,10 @@ impl Conversation {
             let call = frame.stream;
             tell(Heard::Asked { call, message });
         }
-        match frame.ends() {
-            true => self.on_end(frame.stream, out, tell),
-            false => Ok(()),
+        if frame.ends() {
+            self.on_end(frame.stream, out, tell)
+        } else {
+            Ok(())
         }
     }
 

@@ -228,14 +228,15 @@ impl Answer {
         };
         let bytes = question.asked.len() + self.records.len() + extension.len();
         let fits = bytes <= room;
-        let counts = match fits {
-            true => [
+        let counts = if fits {
+            [
                 1,
                 self.answers,
                 self.authorities,
                 u16::from(question.is_extended),
-            ],
-            false => [1, 0, 0, u16::from(question.is_extended)],
+            ]
+        } else {
+            [1, 0, 0, u16::from(question.is_extended)]
         };
         let truncated = if fits { 0 } else { TRUNCATED };
         let is_ours = [ResponseCode::NoError, ResponseCode::NXDomain];

@@ -178,9 +178,10 @@ fn write(text: &str) -> String {
             b'-' => bytes.peek() != Some(&b'-'),
             byte => byte.is_ascii_alphanumeric() || byte == b'_',
         };
-        match is_plain {
-            true => label.push(char::from(byte)),
-            false => drop(write!(label, "--{byte:02x}")),
+        if is_plain {
+            label.push(char::from(byte));
+        } else {
+            let _ = write!(label, "--{byte:02x}");
         }
     }
     label

@@ -4,8 +4,6 @@
 //! length (3) · kind (1) · flags (1) · number of the call, or 0 for the connection (4) · payload
 //! ```
 
-use std::fmt;
-
 use crate::protocol::bolt::Measured;
 
 use super::FRAME_BYTES_MAX;
@@ -27,19 +25,25 @@ pub(super) const REFUSED: u32 = 7;
 pub(super) const CANCEL: u32 = 8;
 
 /// Why a connection is over.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// It is no HTTP/2.
+    #[error("invalid HTTP/2 connection preface")]
     Other,
     /// Something comes where it may not.
+    #[error("unexpected HTTP/2 frame")]
     Protocol,
     /// More was sent than was allowed, or allowed than there may be.
+    #[error("HTTP/2 flow control violation")]
     Window,
     /// A frame has another length than it may have.
+    #[error("invalid HTTP/2 frame size")]
     TooLong,
     /// A head cannot be read.
+    #[error("invalid HTTP/2 header block")]
     Heads,
     /// A client wants too much kept.
+    #[error("HTTP/2 header block too large")]
     TooMuch,
 }
 
@@ -53,19 +57,6 @@ impl Fault {
             Self::Heads => 9,
             Self::TooMuch => 11,
         }
-    }
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Other => "invalid HTTP/2 connection preface",
-            Self::Protocol => "unexpected HTTP/2 frame",
-            Self::Window => "HTTP/2 flow control violation",
-            Self::TooLong => "invalid HTTP/2 frame size",
-            Self::Heads => "invalid HTTP/2 header block",
-            Self::TooMuch => "HTTP/2 header block too large",
-        })
     }
 }
 
@@ -113,25 +104,28 @@ impl Kind {
 pub fn measure(bytes: &[u8]) -> Result<Measured, Fault> {
     if bytes.first() == PREFACE.first() {
         let len = bytes.len().min(PREFACE.len());
-        return match bytes[..len] == PREFACE[..len] {
-            true => Ok(measured(PREFACE.len(), bytes)),
-            false => Err(Fault::Other),
+        return if bytes[..len] == PREFACE[..len] {
+            Ok(measured(PREFACE.len(), bytes))
+        } else {
+            Err(Fault::Other)
         };
     }
     let Some(&[l0, l1, l2]) = bytes.first_chunk() else {
         return Ok(Measured::Incomplete { needed: HEAD_BYTES });
     };
     let payload = u32::from_be_bytes([0, l0, l1, l2]) as usize;
-    match payload <= FRAME_BYTES_MAX {
-        true => Ok(measured(HEAD_BYTES + payload, bytes)),
-        false => Err(Fault::TooLong),
+    if payload <= FRAME_BYTES_MAX {
+        Ok(measured(HEAD_BYTES + payload, bytes))
+    } else {
+        Err(Fault::TooLong)
     }
 }
 
 fn measured(len: usize, bytes: &[u8]) -> Measured {
-    match len <= bytes.len() {
-        true => Measured::Whole { len },
-        false => Measured::Incomplete { needed: len },
+    if len <= bytes.len() {
+        Measured::Whole { len }
+    } else {
+        Measured::Incomplete { needed: len }
     }
 }
 

@@ -107,15 +107,16 @@ impl Heads {
                 let text = Text::take(block)?;
                 // What is not remembered and longer than what is looked for is passed over.
                 let is_short = text.bytes.len() <= PATH.len();
-                match is_remembered || is_short {
-                    true => text.with(|name| Name {
+                if is_remembered || is_short {
+                    text.with(|name| Name {
                         len: name.len(),
                         is_path: name == PATH,
-                    })?,
-                    false => Name {
+                    })?
+                } else {
+                    Name {
                         len: 0,
                         is_path: false,
-                    },
+                    }
                 }
             }
             place => self.field(place)?.name,

@@ -74,9 +74,10 @@ impl Coming {
             rest = behind;
         }
         // The memory of a message that is told goes with it.
-        self.begun = match rest.len() == begun.len() {
-            true => begun,
-            false => rest.to_vec(),
+        self.begun = if rest.len() == begun.len() {
+            begun
+        } else {
+            rest.to_vec()
         };
         let former = std::mem::replace(&mut self.counted, self.begun.len());
         let is_room = self.partial.replace(former, self.counted);

@@ -233,9 +233,10 @@ fn decoded(text: &str) -> String {
 impl fmt::Display for Instance {
     /// The text by which it is published.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.ip.contains(':') {
-            true => write!(f, "[{}]:{}", self.ip, self.port)?,
-            false => write!(f, "{}:{}", self.ip, self.port)?,
+        if self.ip.contains(':') {
+            write!(f, "[{}]:{}", self.ip, self.port)?;
+        } else {
+            write!(f, "{}:{}", self.ip, self.port)?;
         }
         let mut between = '?';
         let mut tell = |key: &dyn fmt::Display, value: &str| {

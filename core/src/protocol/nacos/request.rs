@@ -7,7 +7,6 @@ use prost::Message as _;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
-use crate::auth::Right;
 use crate::limits;
 
 use super::payload::{Metadata, Payload};
@@ -139,13 +138,16 @@ pub enum Said {
 }
 
 /// Why something is not understood.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Misunderstood {
     /// Bytes that are no message, or JSON that is none.
+    #[error("malformed request: {0}")]
     Unreadable(String),
     /// A type that is not served.
+    #[error("unsupported request type {0:?}: Rollcall implements only the Nacos naming service")]
     UnknownType(String),
     /// A field without which nothing can be done, or one that is too long.
+    #[error("{0} is missing, invalid or longer than {max} bytes", max = limits::NAME_BYTES_MAX)]
     Bad(&'static str),
 }
 
@@ -156,23 +158,6 @@ impl Misunderstood {
             Self::Unreadable(_) => 500,
             Self::UnknownType(_) => 302,
             Self::Bad(_) => 400,
-        }
-    }
-}
-
-impl fmt::Display for Misunderstood {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreadable(why) => write!(f, "malformed request: {why}"),
-            Self::UnknownType(name) => write!(
-                f,
-                "unsupported request type {name:?}: Rollcall implements only the Nacos naming service"
-            ),
-            Self::Bad(field) => write!(
-                f,
-                "{field} is missing, invalid or longer than {} bytes",
-                limits::NAME_BYTES_MAX
-            ),
         }
     }
 }
@@ -216,21 +201,6 @@ impl Asked {
 }
 
 impl Request {
-    /// What whoever asks must be allowed to, for which service. Names of services are no secret.
-    pub fn needs(&self) -> Option<(Right, &Service)> {
-        match self {
-            Self::Publish { service, .. } => Some((Right::Publish, service)),
-            Self::Persist { persistent, .. } => Some((Right::Publish, &persistent.service)),
-            Self::Subscribe {
-                service,
-                subscribes: true,
-                ..
-            }
-            | Self::Query { service, .. } => Some((Right::Subscribe, service)),
-            _ => None,
-        }
-    }
-
     fn of(kind: &str, mut fields: Fields) -> Result<Self, Misunderstood> {
         let word = fields.r#type.take().unwrap_or_default();
         Ok(match kind {
@@ -365,9 +335,10 @@ impl Fields {
 
 fn named(field: &'static str, text: Option<String>) -> Result<String, Misunderstood> {
     let text = text.unwrap_or_default();
-    match text.len() > limits::NAME_BYTES_MAX {
-        true => Err(Misunderstood::Bad(field)),
-        false => Ok(text),
+    if text.len() > limits::NAME_BYTES_MAX {
+        Err(Misunderstood::Bad(field))
+    } else {
+        Ok(text)
     }
 }
 
@@ -375,9 +346,10 @@ fn read(message: &[u8]) -> Result<(Metadata, Fields), Misunderstood> {
     let unreadable = |error: &dyn fmt::Display| Misunderstood::Unreadable(error.to_string());
     let payload = Payload::decode(message).map_err(|error| unreadable(&error))?;
     let body = payload.body.unwrap_or_default().value;
-    let fields = match body.is_empty() {
-        true => Fields::default(),
-        false => serde_json::from_slice(&body).map_err(|error| unreadable(&error))?,
+    let fields = if body.is_empty() {
+        Fields::default()
+    } else {
+        serde_json::from_slice(&body).map_err(|error| unreadable(&error))?
     };
     Ok((payload.metadata.unwrap_or_default(), fields))
 }

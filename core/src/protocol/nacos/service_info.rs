@@ -121,15 +121,17 @@ pub(crate) fn encode<'a>(
     let instances = instances.into_values().filter_map(|(_, it)| it);
     let mut instances: Vec<_> = instances.filter(|it| wanted.has(it)).collect();
     let are_protected = are_protected(&instances, settings);
-    match are_protected {
-        true => instances.iter_mut().for_each(|it| it.healthy = true),
-        false => instances.retain(|it| it.healthy || !wanted.only_healthy),
+    if are_protected {
+        instances.iter_mut().for_each(|it| it.healthy = true);
+    } else {
+        instances.retain(|it| it.healthy || !wanted.only_healthy);
     }
     let grouped = format!("{}{GROUPED}{}", service.group(), service.data_id());
     let info = ServiceInfo {
-        name: match wanted.is_grouped {
-            true => &grouped,
-            false => service.data_id(),
+        name: if wanted.is_grouped {
+            &grouped
+        } else {
+            service.data_id()
         },
         group_name: service.group(),
         clusters: &wanted.clusters,

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::meta::MetaState;
 use crate::model::names::DataInfoId;
 
 use super::GROUPED;
@@ -56,53 +55,10 @@ impl Settings {
         Some(DataInfoId::new(name, id.instance_id(), group))
     }
 
-    /// What is set of a service; as usual where nothing is.
-    pub fn of(service: &DataInfoId, operators: &MetaState) -> Self {
-        let stored = operators.provided(&Self::id(service));
-        let stored = stored.and_then(|stored| stored.value.as_deref());
-        let settings = stored.and_then(|stored| serde_json::from_str(stored).ok());
-        settings.unwrap_or_default()
-    }
-
     /// What is stored.
     pub fn value(&self) -> Arc<str> {
         serde_json::to_string(self)
             .expect("texts and numbers")
             .into()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::meta::MetaCommand;
-
-    #[test]
-    fn settings_come_back_as_they_were_stored_and_know_their_service() {
-        let service = DataInfoId::new("a@@b", "dev", "G");
-        let settings = Settings {
-            protect_threshold: 0.5,
-            metadata: BTreeMap::from([("a".to_owned(), "b".to_owned())]),
-            checks: BTreeMap::from([(
-                "EAST".to_owned(),
-                Check::Http {
-                    path: "/health".to_owned(),
-                },
-            )]),
-        };
-        let mut operators = MetaState::default();
-        assert_eq!(Settings::of(&service, &operators), Settings::default());
-
-        let put = MetaCommand::Put {
-            data_info_id: Settings::id(&service),
-            version: 1,
-            value: settings.value(),
-        };
-        operators.apply(put).expect("there is room");
-
-        assert_eq!(Settings::of(&service, &operators), settings);
-        let id = Settings::id(&service);
-        assert_eq!(Settings::service(&id), Some(service.clone()));
-        assert_eq!(Settings::service(&service), None);
     }
 }
