@@ -1,5 +1,6 @@
 //! The domain types: names, versions, publishers and tombstones.
 
+pub mod boxes;
 pub mod clients;
 pub(crate) mod memory;
 pub mod names;

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
+use crate::model::boxes::Boxes;
 use crate::model::names::{Address, ConnectId, CoreId, Name, NodeId, RegisterId, mix};
-use crate::protocol::sofa::Boxes;
 use crate::support::sets::SmallSet;
 
 /// What one takes beside its strings and names: the record, and its places in the tables of session, owner and connection.

@@ -30,7 +30,6 @@ pub mod sync_config_response;
 pub use acknowledgement::{Acknowledgement, acknowledgement};
 pub(crate) use base_register::Registration;
 pub use base_register::{BaseRegister, EventType};
-pub use boxes::Boxes;
 pub use cancel_address_request::CancelAddressRequest;
 pub use configurator_register::ConfiguratorRegister;
 pub use credentials::Credentials;
@@ -45,3 +44,5 @@ pub use result::PushResult;
 pub use subscriber_register::SubscriberRegister;
 pub use sync_config_request::SyncConfigRequest;
 pub use sync_config_response::SyncConfigResponse;
+
+pub use crate::model::boxes::Boxes;

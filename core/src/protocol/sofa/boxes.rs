@@ -1,19 +1,15 @@
-//! The texts of one publisher, kept exactly as they will stand in a push.
+//! Reads and writes Hessian lists of `DataBox` objects, the published strings in a message.
 //!
-//! A value reaches subscribers byte for byte as it was published, lone surrogates included, so it is never decoded on
-//! the way: per text the head of a `DataBox` object of class definition 1, then the Hessian string as it was received.
+//! [`Boxes`] stores the strings in their wire form, so a list is mostly copied, not converted.
 
-use std::borrow::Cow;
 use std::ops::Range;
-
-use ahash::RandomState;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::MessageError;
 use crate::encoding::hessian::{
     Class, Definition, Reader, Skim, Text, Writer, definition, definition_len,
 };
 use crate::limits::{BOXES_PER_PUBLISHER_MAX, HESSIAN_VALUES_MAX};
+use crate::model::boxes::{Boxes, OBJECT};
 
 const CLASS: &str = "com.alipay.sofa.registry.core.model.DataBox";
 const FIELDS: &[&str] = &["data"];
@@ -24,192 +20,55 @@ pub(super) const DEFINITION: [u8; definition_len(CLASS, FIELDS)] = definition(CL
 /// The same, as it is met in most messages.
 pub(super) const EXPECTED: Definition = Definition::new(&DEFINITION, CLASS, FIELDS);
 
-/// An object of class definition 1: in front of each text.
-const OBJECT: [u8; 2] = [b'o', 0x91];
-
-/// The same for the same bytes, in this process and build.
-const HASHER: RandomState = RandomState::with_seeds(1, 2, 3, 4);
-
-/// The texts of one publisher, in its order, with duplicates and nulls.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Boxes {
-    // Compared in this order: most that differ are told apart without a look at their bytes, which are in no cache any more.
-    count: u32,
-    hash: u32,
-    bytes: Box<[u8]>,
+/// Reads a list of boxes; null is an empty one. Null boxes are dropped: clients fail on them.
+pub(super) fn read(reader: &mut Reader<'_>, body: &[u8]) -> Result<Boxes, MessageError> {
+    read_up_to(BOXES_PER_PUBLISHER_MAX, reader, body)
 }
 
-/// The form in which they travel.
-#[derive(Serialize, Deserialize)]
-struct StoredBoxes<'a> {
-    count: u32,
-    #[serde(borrow, with = "serde_bytes")]
-    bytes: Cow<'a, [u8]>,
+/// Reads a list of some boxes that stand as they are kept, with the definition of their class.
+pub(super) fn skim(skim: &mut Skim<'_>) -> Option<Boxes> {
+    let count = skim.list().filter(|&count| count > 0)?;
+    skim.pass(&DEFINITION)?;
+    let from = skim.0;
+    for _ in 0..count {
+        skim.pass(&OBJECT)?;
+        skim.pass_text()?;
+    }
+    let bytes = &from[..from.len() - skim.0.len()];
+    skim.pass(b"z")?;
+    Some(Boxes::new(count.into(), bytes))
 }
 
-impl Serialize for Boxes {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let stored = StoredBoxes {
-            count: self.count,
-            bytes: Cow::Borrowed(&self.bytes),
+/// Reads the boxes of all publishers of a zone, in a push.
+pub(super) fn read_any_number(reader: &mut Reader<'_>, body: &[u8]) -> Result<Boxes, MessageError> {
+    read_up_to(HESSIAN_VALUES_MAX, reader, body)
+}
+
+fn read_up_to(limit: usize, reader: &mut Reader<'_>, body: &[u8]) -> Result<Boxes, MessageError> {
+    reader.follow(|reader| {
+        let Some(mut list) = reader.list()? else {
+            return Ok(Boxes::default());
         };
-        stored.serialize(serializer)
-    }
-}
-
-impl<'a> Deserialize<'a> for Boxes {
-    fn deserialize<D: Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
-        let stored = StoredBoxes::deserialize(deserializer)?;
-        Ok(Self::new(stored.count, &stored.bytes))
-    }
-}
-
-impl Boxes {
-    fn new(count: u32, bytes: &[u8]) -> Self {
-        Self {
-            count,
-            // Of where they come from, which was just read; the copy is on its way to memory that nobody used for long.
-            hash: match bytes {
-                [] => 0,
-                bytes => HASHER.hash_one(bytes) as u32,
-            },
-            bytes: bytes.into(),
-        }
-    }
-
-    /// How many texts there are.
-    pub fn count(&self) -> usize {
-        self.count as usize
-    }
-
-    /// Whether there are none.
-    pub fn is_empty(&self) -> bool {
-        self.count == 0
-    }
-
-    /// The boxes as they stand in a list of a message in which `DataBox` is class definition 1.
-    pub fn bytes(&self) -> &[u8] {
-        &self.bytes
-    }
-
-    /// A number that is the same for the same boxes, in this process and build.
-    pub(crate) fn fingerprint(&self) -> u32 {
-        self.hash
-    }
-
-    /// How many texts there are, as it is stored.
-    pub(crate) fn raw_count(&self) -> u32 {
-        self.count
-    }
-
-    /// Whether these bytes are so many boxes and nothing else.
-    pub(crate) fn are_whole(count: u32, bytes: &[u8]) -> bool {
-        let mut rest = bytes;
-        (0..count).all(|_| split_box(&mut rest).is_some()) && rest.is_empty()
-    }
-
-    /// Boxes that [`Self::are_whole`].
-    pub(crate) fn from_whole(count: u32, bytes: &[u8]) -> Self {
-        debug_assert!(Self::are_whole(count, bytes), "{count} boxes");
-        Self::new(count, bytes)
-    }
-
-    /// The texts, for the eyes of operators; a box without a text is nothing.
-    pub fn texts(&self) -> impl Iterator<Item = Option<Text<'_>>> {
-        let mut rest = &*self.bytes;
-        (0..self.count).map_while(move |_| split_box(&mut rest))
-    }
-
-    /// The boxes of texts in any UTF-16 units, lone surrogates too.
-    pub fn from_utf16<'a>(texts: impl IntoIterator<Item = &'a [u16]>) -> Self {
-        Self::written(texts, |writer, text| writer.utf16(text))
-    }
-
-    fn written<T>(texts: impl IntoIterator<Item = T>, write: impl Fn(&mut Writer<'_>, T)) -> Self {
-        let mut bytes = Vec::new();
-        let mut count = 0;
-        for text in texts {
-            bytes.extend(OBJECT);
-            write(&mut Writer::new(&mut bytes), text);
-            count += 1;
-        }
-        Self::new(count, &bytes)
-    }
-
-    /// Reads a list of boxes; null is an empty one. Null boxes are dropped: clients fail on them.
-    pub(super) fn read(reader: &mut Reader<'_>, body: &[u8]) -> Result<Self, MessageError> {
-        Self::read_up_to(BOXES_PER_PUBLISHER_MAX, reader, body)
-    }
-
-    /// Reads a list of some boxes that stand as they are kept, with the definition of their class.
-    pub(super) fn skim(skim: &mut Skim<'_>) -> Option<Self> {
-        let count = skim.list().filter(|&count| count > 0)?;
-        skim.pass(&DEFINITION)?;
-        let from = skim.0;
-        for _ in 0..count {
-            skim.pass(&OBJECT)?;
-            skim.pass_text()?;
-        }
-        let bytes = &from[..from.len() - skim.0.len()];
-        skim.pass(b"z")?;
-        Some(Self::new(count.into(), bytes))
-    }
-
-    /// Reads the boxes of all publishers of a zone, in a push.
-    pub(super) fn read_any_number(
-        reader: &mut Reader<'_>,
-        body: &[u8],
-    ) -> Result<Self, MessageError> {
-        Self::read_up_to(HESSIAN_VALUES_MAX, reader, body)
-    }
-
-    fn read_up_to(
-        limit: usize,
-        reader: &mut Reader<'_>,
-        body: &[u8],
-    ) -> Result<Self, MessageError> {
-        reader.follow(|reader| {
-            let Some(mut list) = reader.list()? else {
-                return Ok(Self::default());
-            };
-            if let Some(size) = list.left().filter(|&size| size > limit) {
-                return Err(MessageError::OverLimit {
-                    field: "dataList",
-                    size,
-                    limit,
-                });
-            }
-            let mut kept = Kept {
-                body,
+        if let Some(size) = list.left().filter(|&size| size > limit) {
+            return Err(MessageError::OverLimit {
+                field: "dataList",
+                size,
                 limit,
-                bytes: Vec::new(),
-                run: 0..0,
-                count: 0,
-                data_at: None,
-            };
-            while reader.has_item(&mut list)? {
-                reader.follow(|reader| kept.read_box(reader))?;
-            }
-            Ok(kept.finish())
-        })
-    }
-}
-
-/// Takes the first box off: a text, or none.
-fn split_box<'a>(rest: &mut &'a [u8]) -> Option<Option<Text<'a>>> {
-    let data = rest.strip_prefix(&OBJECT)?;
-    let (text, behind) = match data.strip_prefix(b"N") {
-        Some(behind) => (None, behind),
-        None => Text::split_first(data).map(|(text, behind)| (Some(text), behind))?,
-    };
-    *rest = behind;
-    Some(text)
-}
-
-impl<'a> FromIterator<&'a str> for Boxes {
-    fn from_iter<I: IntoIterator<Item = &'a str>>(texts: I) -> Self {
-        Self::written(texts, |writer, text| writer.text(text))
-    }
+            });
+        }
+        let mut kept = Kept {
+            body,
+            limit,
+            bytes: Vec::new(),
+            run: 0..0,
+            count: 0,
+            data_at: None,
+        };
+        while reader.has_item(&mut list)? {
+            reader.follow(|reader| kept.read_box(reader))?;
+        }
+        Ok(kept.finish())
+    })
 }
 
 /// The boxes read so far. All known clients send them in the very bytes that are kept, one behind the other, so that
@@ -333,14 +192,14 @@ pub(super) fn write_list<'a>(
     if count > 0 && !std::mem::replace(is_defined, true) {
         out.extend(DEFINITION);
     }
-    boxes.for_each(|boxes| out.extend_from_slice(&boxes.bytes));
+    boxes.for_each(|boxes| out.extend_from_slice(boxes.bytes()));
     Writer::new(out).end();
 }
 
 /// How many bytes [`write_list`] appends.
 pub(super) fn list_len<'a>(boxes: impl Iterator<Item = &'a Boxes>, is_defined: &mut bool) -> usize {
     let (count, bytes) = boxes.fold((0, 0), |(count, bytes), boxes| {
-        (count + boxes.count(), bytes + boxes.bytes.len())
+        (count + boxes.count(), bytes + boxes.bytes().len())
     });
     let is_first = count > 0 && !std::mem::replace(is_defined, true);
     let definition = if is_first { DEFINITION.len() } else { 0 };
@@ -360,7 +219,7 @@ mod tests {
     fn texts_are_shown_in_order_and_a_box_without_one_as_nothing() {
         let list = b"VO\x91B\x91\x04datao\x90\x01ao\x90No\x90\x03x\xed\xa0\x80yz";
 
-        let boxes = Boxes::read(&mut Reader::new(list), list).unwrap();
+        let boxes = read(&mut Reader::new(list), list).unwrap();
 
         let shown: Vec<_> = boxes.texts().map(text).collect();
         assert_eq!(shown, [Some("a".into()), None, Some("x\u{fffd}y".into())]);
@@ -376,7 +235,7 @@ mod tests {
         write_list(&mut list, std::iter::once(&boxes), &mut false);
         // The boxes say class definition 1, so one must be in front of theirs.
         let body = [b"O\x91A\x90", &list[..]].concat();
-        let read = Boxes::read(&mut Reader::new(&body), &body).unwrap();
+        let read = read(&mut Reader::new(&body), &body).unwrap();
 
         assert_eq!(read, boxes);
         assert_eq!(list.len(), list_len(std::iter::once(&boxes), &mut false));
@@ -384,18 +243,11 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_boxes_show_nothing() {
-        let broken = Boxes::new(3, b"o\x91\x05ab");
-
-        assert_eq!(broken.texts().count(), 0);
-    }
-
-    #[test]
     fn nothing_is_the_same_however_it_came() {
         let mut empty = Vec::new();
         write_list(&mut empty, std::iter::empty(), &mut false);
 
-        let read = Boxes::read(&mut Reader::new(&empty), &empty).unwrap();
+        let read = read(&mut Reader::new(&empty), &empty).unwrap();
 
         assert_eq!(read, Boxes::default());
         assert_eq!(Boxes::from_whole(0, b""), Boxes::default());
@@ -403,20 +255,10 @@ mod tests {
     }
 
     #[test]
-    fn utf16_and_text_make_the_same_boxes() {
-        let units: Vec<u16> = "\u{4e2d}\u{1f600}".encode_utf16().collect();
-
-        assert_eq!(
-            Boxes::from_utf16([&units[..]]),
-            ["\u{4e2d}\u{1f600}"].into_iter().collect()
-        );
-    }
-
-    #[test]
     fn a_box_whose_only_field_is_not_data_is_kept_as_a_box_without_text() {
         let list = b"VO\x91A\x90O\x91B\x91\x01xo\x91Tz";
 
-        let boxes = Boxes::read(&mut Reader::new(list), list).unwrap();
+        let boxes = read(&mut Reader::new(list), list).unwrap();
 
         assert_eq!(boxes.bytes(), b"o\x91N");
         assert!(Boxes::are_whole(1, boxes.bytes()));

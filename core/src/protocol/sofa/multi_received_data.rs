@@ -6,9 +6,10 @@
 //! body are divided as in [`received_data`](super::received_data). `DataBox` is defined first of all in the body, so
 //! that it is class definition 1 here too and the boxes have the same bytes.
 
-use super::boxes::{self, Boxes};
+use super::boxes;
 use super::received_data::{Prefix, write_register_ids};
 use crate::encoding::hessian::{Writer, definition, definition_len};
+use crate::model::boxes::Boxes;
 use crate::model::names::RegisterId;
 
 /// Name of the class.

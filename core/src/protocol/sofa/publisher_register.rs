@@ -5,8 +5,9 @@
 
 use super::base_register::{Registration, with_base, write_no_attributes};
 use super::fields::{begin_message, read_fields};
-use super::{BaseRegister, Boxes, EventType, MessageError, boxes};
+use super::{BaseRegister, EventType, MessageError, boxes};
 use crate::encoding::hessian::{Definition, Skim, Writer, definition, definition_len};
+use crate::model::boxes::Boxes;
 
 /// Name of the class.
 pub const CLASS: &str = "com.alipay.sofa.registry.core.model.PublisherRegister";
@@ -48,7 +49,7 @@ impl<'a> Usual<'a> {
         skim.pass(&DEFINITION)?;
         skim.pass(&OBJECT)?;
         let registration = Registration::skim(&mut skim)?;
-        let boxes = Boxes::skim(&mut skim)?;
+        let boxes = boxes::skim(&mut skim)?;
         skim.0.is_empty().then_some(Self {
             registration,
             boxes,
@@ -77,12 +78,12 @@ impl<'a> PublisherRegister<'a> {
         let (class, mut reader) = begin_message(content, CLASS, &EXPECTED)?;
         if class.is_expected() {
             self.base.read_fields(&mut reader)?;
-            self.boxes = Boxes::read(&mut reader, content)?;
+            self.boxes = boxes::read(&mut reader, content)?;
             return Ok(reader.skip()?);
         }
         read_fields(class, &mut reader, |name, reader| {
             if name == b"dataList" {
-                self.boxes = Boxes::read(reader, content)?;
+                self.boxes = boxes::read(reader, content)?;
                 return Ok(true);
             }
             self.base.read_field(name, reader)

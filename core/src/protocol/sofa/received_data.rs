@@ -8,10 +8,11 @@
 
 use std::borrow::Cow;
 
-use super::boxes::{self, Boxes};
+use super::boxes;
 use super::fields::{begin_message, read_fields, read_string, read_text};
 use super::{MessageError, packed};
 use crate::encoding::hessian::{Definition, Reader, Writer, definition, definition_len, text_len};
+use crate::model::boxes::Boxes;
 use crate::model::names::{DataInfoId, RegisterId, Scope};
 
 /// Name of the class.
@@ -208,7 +209,7 @@ pub(super) fn read_zones(
         }
         while reader.has_entry()? {
             let zone = read_string(reader, "data")?.unwrap_or_default();
-            zones.push((zone, Boxes::read_any_number(reader, content)?));
+            zones.push((zone, boxes::read_any_number(reader, content)?));
         }
         Ok(zones)
     })
