@@ -5,17 +5,18 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::net::SocketAddr;
 
+use rollcall_core::data::Data;
 use rollcall_core::data::journal::Journal;
-use rollcall_core::data::{self, Data};
+use rollcall_core::engine::{ClientEffect, Engine, EngineOptions, NoObserver};
 use rollcall_core::limits;
-use rollcall_core::machine::{Instant, Machine, Now};
+use rollcall_core::machine::{Instant, Now};
 use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, Member, RegisterId, Scope};
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::protocol::bolt::Protocol;
 use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::session::answer::ReplyTo;
 use rollcall_core::session::request::{Declared, Request};
-use rollcall_core::session::{Effect, Event, Place, Session};
+use rollcall_core::session::{Event, Place, Session};
 use rollcall_core::support::tables::Seed;
 
 const SUBSCRIBERS: u32 = 1000;
@@ -62,101 +63,58 @@ fn allocations() -> u64 {
     ALLOCATIONS.with(Cell::get)
 }
 
-/// One core and a driver that reuses its buffers, as the real one does.
+/// One engine and a driver that reuses its buffers, as the production worker does.
 struct Node {
-    session: Session,
-    data: Data,
-    now: Now,
-    effects: Vec<Effect>,
-    queue: Vec<Effect>,
-    said: Vec<data::Effect>,
+    engine: Engine,
     bytes: Vec<u8>,
     pushed: Vec<(ConnectId, u32)>,
-    me: Member,
 }
 
 impl Node {
     fn new() -> Self {
-        let me = Member::default();
-        let place = Place::alone(me, 1, 1);
+        let (me, seed) = (Member::default(), Seed(1));
+        let session = Session::new(Place::alone(me, 1, 1), seed);
+        let data = Data::new(seed, DatumVersion::NOTHING_KNOWN, Journal::off());
+        let now = Now {
+            monotonic: Instant(1),
+            wall_ms: 1_800_000_000_000,
+        };
+        let options = EngineOptions { me, cores: 1, seed };
         Self {
-            session: Session::new(place, Seed(1)),
-            data: Data::new(Seed(1), DatumVersion::NOTHING_KNOWN, Journal::off()),
-            now: Now {
-                monotonic: Instant(1),
-                wall_ms: 1_800_000_000_000,
-            },
-            effects: Vec::new(),
-            queue: Vec::new(),
-            said: Vec::new(),
+            engine: Engine::new(options, now, session, data, NoObserver),
             bytes: Vec::new(),
             pushed: Vec::new(),
-            me,
         }
     }
 
-    fn tell(&mut self, event: Event) {
-        self.session.handle(self.now, event, &mut self.effects);
-        self.perform();
-    }
-
-    /// Turns until nothing is due.
+    /// Runs turns until nothing is due.
     fn run(&mut self) {
-        let is_due = |at: Option<Instant>, now: Now| at.is_some_and(|at| at <= now.monotonic);
-        while is_due(self.session.next_timeout(), self.now)
-            || is_due(self.data.next_timeout(), self.now)
-        {
-            self.data.handle_timeout(self.now, &mut self.said);
-            self.pass_on();
-            self.session.handle_timeout(self.now, &mut self.effects);
-            self.perform();
+        loop {
+            self.engine.settle();
+            let worked = self.engine.handle_due();
+            self.write_pushes();
+            if !worked {
+                return;
+            }
         }
     }
 
-    fn perform(&mut self) {
-        while !self.effects.is_empty() {
-            std::mem::swap(&mut self.effects, &mut self.queue);
-            let mut queue = std::mem::take(&mut self.queue);
-            for effect in queue.drain(..) {
-                self.perform_one(effect);
-            }
-            self.queue = queue;
-        }
-    }
-
-    fn perform_one(&mut self, effect: Effect) {
-        match effect {
-            Effect::ToData { message, .. } => {
-                let session = self.me;
-                let event = data::Event::FromSession { session, message };
-                self.data.handle(self.now, event, &mut self.said);
-                self.pass_on();
-            }
-            Effect::Push {
+    fn write_pushes(&mut self) {
+        let mut effects = std::mem::take(&mut self.engine.output.clients);
+        for effect in effects.drain(..) {
+            if let ClientEffect::Push {
                 connect_id,
                 request_id,
-            } => {
+            } = effect
+            {
                 self.bytes.clear();
-                let written = self
-                    .session
-                    .write_push(connect_id, request_id, &mut self.bytes);
+                let session = self.engine.session();
+                let written = session.write_push(connect_id, request_id, &mut self.bytes);
                 assert!(written.is_some_and(|written| !written.body.is_empty()));
                 self.pushed.push((connect_id, request_id));
             }
-            _ => {}
         }
-    }
-
-    fn pass_on(&mut self) {
-        let mut said = std::mem::take(&mut self.said);
-        for effect in said.drain(..) {
-            let data::Effect::ToSession { message, .. } = effect else {
-                panic!("without a journal there is nothing else to do: {effect:?}");
-            };
-            self.session
-                .handle(self.now, Event::FromData(message), &mut self.effects);
-        }
-        self.said = said;
+        self.engine.output.clients = effects;
     }
 
     /// What was pushed is sent and acknowledged; gives how many that were.
@@ -166,11 +124,11 @@ impl Node {
             let mut pushed = std::mem::take(&mut self.pushed);
             delivered += pushed.len();
             for (connect_id, request_id) in pushed.drain(..) {
-                self.tell(Event::Sent {
+                self.engine.enqueue(Event::Sent {
                     connect_id,
                     request_id,
                 });
-                self.tell(Event::Acknowledged {
+                self.engine.enqueue(Event::Acknowledged {
                     connect_id,
                     request_id,
                     delivered: true,
@@ -190,7 +148,7 @@ impl Node {
             slot,
             generation: 1,
         };
-        self.tell(Event::Opened {
+        self.engine.enqueue(Event::Opened {
             connect_id,
             stamp: u64::from(slot),
             peer: SocketAddr::from(([127, 0, 0, 1], 1)),
@@ -206,7 +164,7 @@ impl Node {
             request_id: 1,
             one_way: false,
         };
-        self.tell(Event::Asked {
+        self.engine.enqueue(Event::Asked {
             connect_id,
             reply_to,
             request,
@@ -269,7 +227,7 @@ fn a_change_pushed_to_a_thousand_subscribers_allocates_nothing_for_each() {
         node.publish(publisher, version);
         node.deliver();
     }
-    let encoded = node.session.gauge().bodies_encoded;
+    let encoded = node.engine.session().gauge().bodies_encoded;
 
     let before = allocations();
     node.publish(publisher, 4);
@@ -279,7 +237,7 @@ fn a_change_pushed_to_a_thousand_subscribers_allocates_nothing_for_each() {
 
     println!("allocations: {pushed} to push, {acknowledged} to take the acknowledgements");
     assert_eq!(delivered, SUBSCRIBERS as usize);
-    assert_eq!(node.session.gauge().bodies_encoded, encoded + 1);
+    assert_eq!(node.engine.session().gauge().bodies_encoded, encoded + 1);
     assert!(pushed <= ALLOCATIONS_PER_CHANGE_MAX, "{pushed} allocations");
     assert_eq!(acknowledged, 0);
 }
@@ -300,11 +258,13 @@ fn a_service_without_publishers_takes_little_memory() {
         node.declare(client, &service, Some("10.0.0.1:12200?weight=100"));
         node.declare(client, &service, None);
     }
-    node.now.monotonic = node.now.monotonic + 2 * limits::TOMBSTONE_KEPT;
+    let mut now = node.engine.now();
+    now.monotonic = now.monotonic + 2 * limits::TOMBSTONE_KEPT;
+    node.engine.set_time(now);
     node.run();
     let bytes = (BYTES.with(Cell::get) - before) / i64::try_from(SERVICES).expect("few");
 
     println!("bytes of a service without publishers: {bytes}");
-    assert_eq!(node.data.gauge().datums, SERVICES as u64);
+    assert_eq!(node.engine.data_mut().gauge().datums, SERVICES as u64);
     assert!(bytes <= SERVICE_BYTES_MAX, "{bytes} bytes");
 }

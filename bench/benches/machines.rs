@@ -10,6 +10,7 @@ use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_mai
 use rollcall_core::cluster::exchange::{ToData, Token};
 use rollcall_core::data::journal::Journal;
 use rollcall_core::data::{self, Data};
+use rollcall_core::engine::{ClientEffect, Engine, EngineOptions, NoObserver};
 use rollcall_core::machine::{Instant, Machine, Now};
 use rollcall_core::model::names::{
     ConnectId, CoreId, DataInfoId, Member, Name, NodeId, RegisterId, Scope,
@@ -135,22 +136,25 @@ fn address() -> SocketAddr {
 
 /// One core's machines and as many clients as subscribe to one service.
 struct Core {
-    session: Session,
-    data: Data,
-    wanted: Vec<session::Effect>,
-    said: Vec<data::Effect>,
+    engine: Engine,
+    /// Swapped with the engine's client effects, so that both keep their capacity.
+    effects: Vec<ClientEffect>,
     out: Vec<u8>,
     changes: u64,
 }
 
 impl Core {
     fn with_subscribers(count: usize) -> Self {
-        let place = Place::alone(ME, 1, 1);
+        let session = Session::new(Place::alone(ME, 1, 1), SEED);
+        let data = Data::new(SEED, DatumVersion::NOTHING_KNOWN, Journal::off());
+        let options = EngineOptions {
+            me: ME,
+            cores: 1,
+            seed: SEED,
+        };
         let mut core = Self {
-            session: Session::new(place, SEED),
-            data: Data::new(SEED, DatumVersion::NOTHING_KNOWN, Journal::off()),
-            wanted: Vec::new(),
-            said: Vec::new(),
+            engine: Engine::new(options, now(1), session, data, NoObserver),
+            effects: Vec::new(),
             out: Vec::with_capacity(64 << 10),
             changes: 0,
         };
@@ -164,7 +168,7 @@ impl Core {
     }
 
     fn open(&mut self, slot: usize) {
-        self.tell(session::Event::Opened {
+        self.engine.enqueue(session::Event::Opened {
             connect_id: connection(slot),
             stamp: slot as u64 + 1,
             peer: address(),
@@ -205,7 +209,7 @@ impl Core {
             request_id: 1,
             one_way: false,
         };
-        self.tell(session::Event::Asked {
+        self.engine.enqueue(session::Event::Asked {
             connect_id: connection(slot),
             reply_to,
             request,
@@ -215,6 +219,7 @@ impl Core {
     /// Publishes a change; every subscriber is pushed and acknowledges. Answers with the number of pushes.
     fn change(&mut self) -> usize {
         self.changes += 1;
+        self.engine.set_time(now(1 + self.changes));
         let request = Request::Publisher {
             declared: declared(1, 0, i64::try_from(self.changes).expect("a run ends")),
             boxes: Some(boxes(self.changes)),
@@ -223,81 +228,61 @@ impl Core {
         self.turns()
     }
 
-    fn now(&self) -> Now {
-        now(1 + self.changes)
-    }
-
-    fn tell(&mut self, event: session::Event) {
-        self.session.handle(self.now(), event, &mut self.wanted);
-    }
-
-    /// Turns until nothing is left to do.
+    /// Runs turns until nothing is left to do. Returns the number of pushes.
     fn turns(&mut self) -> usize {
         let mut pushes = 0;
         loop {
-            let now = self.now();
-            pushes += self.perform();
-            self.data.handle_timeout(now, &mut self.said);
-            self.hear_data();
-            self.session.handle_timeout(now, &mut self.wanted);
-            if self.wanted.is_empty() && self.said.is_empty() {
+            self.engine.settle();
+            if !self.engine.handle_due() && self.engine.output.clients.is_empty() {
                 return pushes;
             }
+            pushes += self.perform();
         }
     }
 
+    /// Encodes all responses and pushes, then acknowledges the pushes. Returns their number.
     fn perform(&mut self) -> usize {
-        let mut pushes = 0;
-        let now = self.now();
-        for effect in std::mem::take(&mut self.wanted) {
-            match effect {
-                session::Effect::ToData { message, .. } => {
-                    let event = data::Event::FromSession {
-                        session: ME,
-                        message,
-                    };
-                    self.data.handle(now, event, &mut self.said);
-                }
-                session::Effect::Push {
+        let mut effects = std::mem::take(&mut self.effects);
+        std::mem::swap(&mut effects, &mut self.engine.output.clients);
+        for effect in &effects {
+            self.out.clear();
+            match *effect {
+                ClientEffect::Push {
                     connect_id,
                     request_id,
                 } => {
-                    pushes += 1;
-                    self.out.clear();
-                    black_box(
-                        self.session
-                            .write_push(connect_id, request_id, &mut self.out),
-                    );
-                    self.tell(session::Event::Sent {
-                        connect_id,
-                        request_id,
-                    });
-                    self.tell(session::Event::Acknowledged {
-                        connect_id,
-                        request_id,
-                        delivered: true,
-                    });
+                    let session = self.engine.session();
+                    black_box(session.write_push(connect_id, request_id, &mut self.out));
                 }
-                session::Effect::Answer {
-                    reply_to, answer, ..
-                } => {
-                    self.out.clear();
-                    answer.encode(reply_to, &mut self.out);
-                }
-                _ => {}
+                ClientEffect::Answer {
+                    reply_to,
+                    ref answer,
+                    ..
+                } => answer.encode(reply_to, &mut self.out),
+                ClientEffect::Resume(_) | ClientEffect::Close(_) => {}
             }
         }
-        self.hear_data();
-        pushes
-    }
-
-    fn hear_data(&mut self) {
-        for effect in std::mem::take(&mut self.said) {
-            let data::Effect::ToSession { message, .. } = effect else {
-                panic!("without a journal there is nothing else to do: {effect:?}");
-            };
-            self.tell(session::Event::FromData(message));
+        let mut pushes = 0;
+        for effect in effects.drain(..) {
+            if let ClientEffect::Push {
+                connect_id,
+                request_id,
+            } = effect
+            {
+                pushes += 1;
+                self.engine.enqueue(session::Event::Sent {
+                    connect_id,
+                    request_id,
+                });
+                self.engine.enqueue(session::Event::Acknowledged {
+                    connect_id,
+                    request_id,
+                    delivered: true,
+                });
+            }
         }
+        self.effects = effects;
+        pushes
     }
 }
 

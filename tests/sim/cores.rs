@@ -1,22 +1,19 @@
 //! One core of a made-up node: the real machines, its disk, and its lanes to the others.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use rollcall_core::cluster::link::Roles;
 use rollcall_core::cluster::slots::assigner::found;
-use rollcall_core::cluster::slots::{self, Node, NodeState, SlotCount};
+use rollcall_core::cluster::slots::{self, Node, NodeState, SessionNode, SlotCount};
 use rollcall_core::data::Data;
-use rollcall_core::data::journal::Journal;
-use rollcall_core::limits;
+use rollcall_core::data::journal::Operation;
+use rollcall_core::engine::Engine;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{Incarnation, Member, NodeId};
-use rollcall_core::model::version::DatumVersion;
 use rollcall_core::session::lane::Lane;
-use rollcall_core::session::{Place, Session};
-use rollcall_core::support::tables::Seed;
 
 use crate::disk::{Disk, Done};
+use crate::observer::ShardObserver;
 use crate::world::Size;
 
 /// Slots of a world: few, so that each has several services or none.
@@ -38,17 +35,23 @@ pub(crate) fn table_of(size: Size) -> slots::Table {
     };
     let nodes: Vec<_> = (1..=size.nodes as u64).map(node).collect();
     let wanted = found(&nodes, SLOTS, 1);
-    slots::Table::founded(nodes, Vec::new(), &wanted)
+    let sessions = nodes.iter().map(|node| SessionNode {
+        node: node.id,
+        incarnation: node.incarnation,
+    });
+    let sessions = sessions.collect();
+    slots::Table::founded(nodes, sessions, &wanted)
 }
 
 /// One core of one node.
 pub(crate) struct Core {
     pub(crate) member: Member,
-    pub(crate) session: Session,
-    pub(crate) data: Data,
+    pub(crate) engine: Engine<ShardObserver>,
     pub(crate) disk: Option<Disk>,
     /// What its disk is said to have done though it has not.
     pub(crate) early: Option<Done>,
+    /// The write that was reported as done. The disk gets it with the next write.
+    pub(crate) unwritten: Option<Operation>,
     /// Its start has found that something may have been shown which is not there.
     pub(crate) is_cautious: bool,
     /// It has lost the ceilings of its versions, too.
@@ -70,21 +73,13 @@ pub(crate) struct LaneTo {
 }
 
 impl Core {
-    pub(crate) fn new(
-        me: Member,
-        size: Size,
-        table: &Arc<slots::Table>,
-        seed: u64,
-        tables: Seed,
-    ) -> Self {
-        let place = Place::alone(me, seed ^ me.node.0, size.cores).among(Arc::clone(table));
+    pub(crate) fn new(member: Member, size: Size, engine: Engine<ShardObserver>) -> Self {
         Self {
-            member: me,
-            session: Session::new(place, tables),
-            data: Data::new(tables, DatumVersion::NOTHING_KNOWN, Journal::off())
-                .protecting(limits::PROTECT),
+            member,
+            engine,
             disk: None,
             early: None,
+            unwritten: None,
             is_cautious: false,
             lacks_log: false,
             troubled_at: None,
@@ -105,24 +100,20 @@ impl Core {
         (slot, *generation)
     }
 
+    pub(crate) fn data(&self) -> &Data {
+        self.engine.data()
+    }
+
     pub(crate) fn disk_mut(&mut self) -> &mut Disk {
         self.disk.as_mut().expect("a world with disks")
     }
 
     /// The process is started again: only its disk, and the numbers of connections, go on.
-    pub(crate) fn begin_life(
-        &mut self,
-        data: Data,
-        size: Size,
-        table: &Arc<slots::Table>,
-        seed: u64,
-        tables: Seed,
-    ) {
-        let fresh = Self::new(self.member, size, table, seed, tables);
-        self.session = fresh.session;
-        self.lanes = fresh.lanes;
-        self.data = data;
+    pub(crate) fn begin_life(&mut self, engine: Engine<ShardObserver>) {
+        self.engine = engine;
+        self.lanes.fill_with(LaneTo::default);
         self.early = None;
+        self.unwritten = None;
         self.troubled_at = None;
         self.free = (0..self.generations.len() as u32).collect();
     }

@@ -1,7 +1,6 @@
 //! A node whose process or machine goes down at any moment and comes back on what its disk has: its clients may hardly notice.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use rollcall_core::data::Data;
@@ -79,8 +78,8 @@ pub(crate) fn run_with(
         if world.now.monotonic > back {
             world.lost.clear();
         }
-        let is_over =
-            world.now.monotonic > back && world.cores.iter().all(|core| core.data.awaiting() == 0);
+        let is_over = world.now.monotonic > back
+            && world.cores.iter().all(|core| core.data().awaiting() == 0);
         let step = match world.now.monotonic < back {
             true => TICK * 2,
             false => TICK * 20,
@@ -138,7 +137,6 @@ impl World {
             self.boot += 1;
         }
         self.disconnect_all();
-        self.mischief.unwritten.clear();
         for core in 0..self.cores.len() {
             let disk = self.cores[core].disk_mut();
             match loss {
@@ -164,7 +162,7 @@ impl World {
         for service in 0..self.services.len() {
             let id = &self.services[service];
             let owner = self.owner_of(id);
-            let datum = self.cores[owner].data.datum(id);
+            let datum = self.cores[owner].data().datum(id);
             let loss = match self.cores[owner].is_cautious {
                 true => Loss::Power,
                 false => loss,
@@ -187,7 +185,7 @@ impl World {
     fn forgive_lost(&mut self) {
         let datums = self.services.iter().filter_map(|id| {
             let owner = self.owner_of(id);
-            self.cores[owner].data.datum(id)
+            self.cores[owner].data().datum(id)
         });
         let known: BTreeSet<String> = datums
             .flat_map(|datum| crate::invariants::content_of(datum).into_keys())
@@ -216,8 +214,6 @@ impl World {
         let forgets_grace = self.is_planted(Planted::GraceForgotten);
         let boot_id = self.boot_id();
         let durability = self.durability;
-        let (life, seed, size) = (self.life, self.seed, self.size);
-        let table = Arc::clone(&self.table);
         let one = &mut self.cores[core];
         let shard = one.member.core.0;
         let found = one.disk_mut().replay(shard, tables, key);
@@ -246,17 +242,21 @@ impl World {
         let services = found.replayed.services;
         data.recover(self.now.monotonic, grace, services);
         data.serve(self.now.monotonic);
-        one.begin_life(data, size, &table, seed ^ life, tables);
+        let member = one.member;
+        let engine = self.start_engine(member, data);
+        let one = &mut self.cores[core];
+        one.begin_life(engine);
         one.is_cautious = is_cautious;
         one.lacks_log = lacks_log;
     }
 
     /// Nothing is served before the journal says that it may be.
     pub(crate) fn finish_start(&mut self, core: usize) {
-        while !self.steps.is_down && !self.cores[core].data.journal().is_ready() {
-            self.turn(core);
+        while !self.steps.is_down && !self.cores[core].data().journal().is_ready() {
             let far = self.now.monotonic + Duration::from_secs(1);
-            self.hear_disk(core, far);
+            let completed = self.receive_from_disk(core, far);
+            self.engine(core).handle_timeouts();
+            self.end_turn(core, completed);
         }
     }
 }

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use rollcall_core::data;
 use rollcall_core::data::journal::manifest::Manifest;
 use rollcall_core::data::journal::replay::{Replay, Replayed};
 use rollcall_core::data::journal::segment::{Expected, Header, Scanned, Scanner, Tail};
@@ -62,6 +63,16 @@ pub(crate) struct Done {
     pub(crate) lane: Lane,
     pub(crate) result: Result<(), Failure>,
     pub(crate) buffer: Vec<u8>,
+}
+
+impl From<Done> for data::Event {
+    fn from(done: Done) -> Self {
+        Self::Disk {
+            lane: done.lane,
+            result: done.result,
+            buffer: done.buffer,
+        }
+    }
 }
 
 /// What a start finds.

@@ -16,6 +16,21 @@ use crate::world::{ConnectionKey, World};
 /// What an owner held at one version: zone, text and the client's version by registration id.
 pub(crate) type Content = BTreeMap<String, (String, String, i64)>;
 
+/// The version and content of a service at its owner.
+pub(crate) struct OwnerState {
+    version: i64,
+    content: Content,
+}
+
+impl OwnerState {
+    pub(crate) fn of(datum: &Datum) -> Self {
+        Self {
+            version: datum.version().wire(),
+            content: content_of(datum),
+        }
+    }
+}
+
 /// What the owners held, version by version.
 pub(crate) struct Truth {
     history: Vec<BTreeMap<i64, Content>>,
@@ -33,12 +48,8 @@ impl Truth {
     }
 
     /// A datum may have changed.
-    pub(crate) fn record(&mut self, service: usize, datum: Option<&Datum>) -> Result<(), String> {
-        let Some(datum) = datum else {
-            return Ok(());
-        };
-        let version = datum.version().wire();
-        let content = content_of(datum);
+    pub(crate) fn record(&mut self, service: usize, state: OwnerState) -> Result<(), String> {
+        let OwnerState { version, content } = state;
         for (register_id, is_away) in &mut self.gone {
             let is_there = content.contains_key(register_id);
             let is_its = register_id.contains(&format!("@{service}."));

@@ -114,7 +114,7 @@ impl World {
     pub(crate) fn versions(&self) -> Vec<Option<i64>> {
         let versions = self.services.iter().map(|id| {
             let owner = self.owner_of(id);
-            let datum = self.cores[owner].data.datum(id);
+            let datum = self.cores[owner].data().datum(id);
             datum.map(|datum| datum.version().wire())
         });
         versions.collect()

@@ -9,6 +9,8 @@ mod disk;
 mod invariants;
 mod life;
 mod model_log;
+mod network;
+mod observer;
 mod owners;
 mod planted;
 mod random;

@@ -2,16 +2,7 @@
 //!
 //! Each is switched on alone, and the invariants must find it: this is the test of the simulator itself.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::Duration;
-
-use rollcall_core::cluster::exchange::{Change, ToData, ToSession};
 use rollcall_core::data::journal::{self, Operation};
-use rollcall_core::machine::Instant;
-use rollcall_core::model::names::{DataInfoId, Member, RegisterId};
-use rollcall_core::model::publisher::{Order, Publisher};
-use rollcall_core::model::version::DatumVersion;
 use rollcall_core::session::Event;
 use rollcall_core::session::lane::{Lane, ToHome};
 
@@ -63,31 +54,19 @@ pub(crate) enum Planted {
     AnybodyTakesBack,
 }
 
-/// What the bugs remember.
-#[derive(Default)]
-pub(crate) struct Mischief {
-    puts: BTreeMap<(DataInfoId, RegisterId), Arc<Publisher>>,
-    replays: Vec<(Instant, Member, Member, ToData)>,
-    hidden: BTreeMap<(Member, DataInfoId), DatumVersion>,
-    snapshots: BTreeMap<(Member, DataInfoId), Vec<Arc<Publisher>>>,
-    /// What a disk was said to have written; it gets it with the next write.
-    pub(crate) unwritten: BTreeMap<usize, Operation>,
-}
-
 impl World {
     pub(crate) fn is_planted(&self, bug: Planted) -> bool {
         self.planted == Some(bug)
     }
 
-    /// Sends again what the bugs kept.
-    pub(crate) fn replay(&mut self) {
+    /// Delivers the old registrations that a planted bug has scheduled for this core.
+    pub(crate) fn replay(&mut self, core: usize) {
         let now = self.now.monotonic;
-        let replays = std::mem::take(&mut self.mischief.replays);
-        let (due, later): (Vec<_>, Vec<_>) = replays.into_iter().partition(|(at, ..)| *at <= now);
-        self.mischief.replays = later;
-        for (_, session, owner, message) in due {
-            let core = self.core_of(owner);
-            self.tell_data(core, session, message);
+        let engine = self.engine(core);
+        let replays = &mut engine.observer.replays;
+        let due: Vec<_> = replays.extract_if(.., |(at, _)| *at <= now).collect();
+        for (_, event) in due {
+            engine.handle_data_event(event);
         }
     }
 
@@ -99,7 +78,7 @@ impl World {
         if let Operation::Write { bytes, .. } = &mut file_only {
             buffer = std::mem::take(bytes);
         }
-        let earlier = self.mischief.unwritten.insert(core, operation);
+        let earlier = self.cores[core].unwritten.replace(operation);
         let disk = self.cores[core].disk_mut();
         for done in earlier.into_iter().chain([file_only]) {
             disk.ask(number, now, journal::Lane::Turn, done);
@@ -156,189 +135,6 @@ impl World {
         batch
     }
 
-    pub(crate) fn tamper_with_change(
-        &mut self,
-        core: usize,
-        owner: Member,
-        message: ToData,
-    ) -> Option<ToData> {
-        let session = self.cores[core].member;
-        let message = self.tamper_with_removal(message);
-        match &message {
-            ToData::Put {
-                data_info_id,
-                publisher,
-                token,
-            } => {
-                let is_dropped = match self.planted {
-                    Some(Planted::AnsweredWithoutOwner) => self.random.chance(50),
-                    Some(Planted::EqualVersionIgnored) => {
-                        self.is_equal_held(owner, data_info_id, publisher)
-                    }
-                    _ => false,
-                };
-                if is_dropped {
-                    let done = ToSession::Done {
-                        token: *token,
-                        refused: None,
-                    };
-                    self.tell_session(core, Event::FromData(done));
-                    return None;
-                }
-                let key = (data_info_id.clone(), publisher.register_id.clone());
-                let former = self.mischief.puts.insert(key, Arc::clone(publisher));
-                if self.is_planted(Planted::DuplicateAppliedTwice)
-                    && let Some(former) = former
-                    && former.order.version < publisher.order.version
-                {
-                    self.replay_later(
-                        session,
-                        owner,
-                        data_info_id,
-                        &former,
-                        publisher.order.version,
-                    );
-                }
-            }
-            ToData::Remove {
-                data_info_id,
-                register_id,
-                ..
-            } if self.is_planted(Planted::TombstoneMissing) => {
-                let key = (data_info_id.clone(), register_id.clone());
-                if let Some(former) = self.mischief.puts.get(&key).cloned() {
-                    let version = former.order.version + 5;
-                    self.replay_later(session, owner, data_info_id, &former, version);
-                }
-            }
-            _ => {}
-        }
-        Some(message)
-    }
-
-    fn tamper_with_removal(&self, mut message: ToData) -> ToData {
-        if let ToData::Remove { removal, .. } = &mut message {
-            match self.planted {
-                Some(Planted::TombstoneForbidsTooMuch) => {
-                    removal.order.timestamp = i64::MAX;
-                    removal.order.stamp = 1 << 62;
-                }
-                Some(Planted::SuccessorForgotten) => removal.successor = None,
-                _ => {}
-            }
-        }
-        message
-    }
-
-    fn is_equal_held(&self, owner: Member, id: &DataInfoId, publisher: &Publisher) -> bool {
-        let datum = self.cores[self.core_of(owner)].data.datum(id);
-        let held = datum.and_then(|datum| datum.find(&publisher.register_id));
-        held.is_some_and(|held| {
-            held.holder != publisher.holder && held.order.version == publisher.order.version
-        })
-    }
-
-    fn replay_later(
-        &mut self,
-        session: Member,
-        owner: Member,
-        data_info_id: &DataInfoId,
-        former: &Publisher,
-        version: i64,
-    ) {
-        let at = self.now.monotonic + Duration::from_millis(200);
-        let order = Order {
-            version,
-            stamp: u64::MAX,
-            ..former.order
-        };
-        let put = ToData::Put {
-            data_info_id: data_info_id.clone(),
-            publisher: with_order(former, order),
-            token: rollcall_core::cluster::exchange::Token(u64::MAX),
-        };
-        self.mischief.replays.push((at, session, owner, put));
-    }
-
-    pub(crate) fn tamper_with_answer(
-        &mut self,
-        session: Member,
-        message: ToSession,
-    ) -> Option<ToSession> {
-        match message {
-            ToSession::Notice {
-                data_info_id,
-                from,
-                to,
-                changes,
-            } => self.tamper_with_notice(session, data_info_id, from, to, changes),
-            ToSession::Snapshot {
-                data_info_id,
-                version,
-                publishers,
-            } => {
-                let key = (session, data_info_id.clone());
-                self.mischief.snapshots.insert(key, publishers.clone());
-                Some(ToSession::Snapshot {
-                    data_info_id,
-                    version,
-                    publishers,
-                })
-            }
-            ToSession::Done { token, .. } if self.is_planted(Planted::TombstoneForbidsTooMuch) => {
-                let refused = None;
-                Some(ToSession::Done { token, refused })
-            }
-            message => Some(message),
-        }
-    }
-
-    fn tamper_with_notice(
-        &mut self,
-        session: Member,
-        data_info_id: DataInfoId,
-        mut from: DatumVersion,
-        to: DatumVersion,
-        mut changes: Arc<[Change]>,
-    ) -> Option<ToSession> {
-        let key = (session, data_info_id.clone());
-        match self.planted {
-            Some(Planted::SnapshotAnsweredLate) if self.random.chance(100) => {
-                if let Some(publishers) = self.mischief.snapshots.get(&key).cloned() {
-                    return Some(ToSession::Snapshot {
-                        data_info_id,
-                        version: to,
-                        publishers,
-                    });
-                }
-            }
-            Some(Planted::LostNoticeUnnoticed) => {
-                if self.random.chance(200) {
-                    self.mischief.hidden.entry(key).or_insert(from);
-                    return None;
-                }
-                from = self.mischief.hidden.remove(&key).unwrap_or(from);
-            }
-            Some(Planted::PushWithoutOnePublisher) if self.random.chance(200) => {
-                let is_put = |change: &&Change| matches!(change, Change::Put(_));
-                let dropped = changes.iter().position(|change| is_put(&change));
-                let kept = changes.iter().enumerate();
-                changes = kept
-                    .filter(|&(place, _)| Some(place) != dropped)
-                    .map(|(_, change)| change.clone())
-                    .collect();
-            }
-            Some(Planted::NoticeNeverSent) if self.random.chance(100) => return None,
-            _ => {}
-        }
-        Some(ToSession::Notice {
-            data_info_id,
-            from,
-            to,
-            changes,
-        })
-    }
-
     pub(crate) fn tamper_with_target(&mut self, key: ConnectionKey) -> ConnectionKey {
         if !self.is_planted(Planted::PushToAnother) || !self.random.chance(50) {
             return key;
@@ -360,17 +156,4 @@ impl World {
         let newest = connection.and_then(|connection| connection.sent.last());
         newest.copied().unwrap_or(request_id)
     }
-}
-
-fn with_order(publisher: &Publisher, order: Order) -> Arc<Publisher> {
-    Arc::new(Publisher {
-        register_id: publisher.register_id.clone(),
-        holder: publisher.holder,
-        order,
-        zone: publisher.zone.clone(),
-        app: publisher.app.clone(),
-        address: publisher.address,
-        registered_ms: publisher.registered_ms,
-        boxes: publisher.boxes.clone(),
-    })
 }

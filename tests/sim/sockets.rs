@@ -181,7 +181,7 @@ impl World {
             }
             if let Some((_, session::Event::Asked { request, .. })) = connection.to_server.front()
                 && let Some(id) = request.data_info_id()
-                && !self.cores[core].session.admit(key.connect_id, id)
+                && !self.cores[core].engine.admit(key.connect_id, id)
             {
                 connection.is_parked = true;
                 break;
@@ -250,11 +250,13 @@ impl World {
         }
         if connection.full_until.is_some() || is_full {
             connection.full_until.get_or_insert(until);
-            self.cores[core].session.no_room(key.connect_id, request_id);
+            self.engine(core)
+                .session()
+                .no_room(key.connect_id, request_id);
             return;
         }
         let mut bytes = Vec::new();
-        let session = &mut self.cores[core].session;
+        let session = self.engine(core).session();
         let Some(written) = session.write_push(key.connect_id, request_id, &mut bytes) else {
             return;
         };

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rollcall_core::data;
 use rollcall_core::data::journal::Durability;
-use rollcall_core::machine::{Instant, Machine};
+use rollcall_core::machine::Instant;
 use rollcall_core::model::names::Scope;
 use rollcall_core::session::{self, EndedBy};
 use rollcall_core::support::tables::Seed;
@@ -290,7 +290,7 @@ impl Trial {
 
     fn is_over(&self) -> bool {
         let mut cores = self.world.cores.iter();
-        self.world.steps.is_down || cores.all(|core| core.data.journal().is_sealed())
+        self.world.steps.is_down || cores.all(|core| core.data().journal().is_sealed())
     }
 
     fn pass(&mut self, ticks: usize) -> Result<(), String> {
@@ -304,7 +304,7 @@ impl Trial {
             step(&mut self.world, TICK)?;
             let now = self.world.now.monotonic;
             let mut cores = self.world.cores.iter();
-            match cores.any(|core| core.data.journal().trouble().is_some()) {
+            match cores.any(|core| core.data().journal().trouble().is_some()) {
                 true => self.past.retain(|(at, _)| is_on_medium(*at, now)),
                 false => self.past.push((now, self.world.published())),
             }
@@ -349,9 +349,10 @@ impl Trial {
         for key in keys {
             world.end(key, EndedBy::Us);
         }
-        for core in &mut world.cores {
-            core.data
-                .handle(world.now, data::Event::Seal, &mut Vec::new());
+        for core in 0..world.cores.len() {
+            let engine = world.engine(core);
+            engine.settle();
+            engine.handle_data_event(data::Event::Seal);
         }
     }
 
@@ -378,7 +379,7 @@ impl Trial {
         }
         self.pass(usize::try_from(START.as_millis() / TICK.as_millis()).expect("few"))?;
         let mut cores = self.world.cores.iter();
-        match cores.find_map(|core| core.data.journal().failure()) {
+        match cores.find_map(|core| core.data().journal().failure()) {
             Some(error) => Err(format!("the journal fails on a sound disk: {error}")),
             None => Ok(()),
         }

@@ -1,26 +1,31 @@
 //! Nodes, lanes, a network, sockets and clients, all of it made up from a seed; only the machines are real.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rollcall_core::cluster::exchange::ToData;
-use rollcall_core::cluster::slots;
-use rollcall_core::data;
-use rollcall_core::data::journal::{self, Durability, Operation};
-use rollcall_core::machine::{Instant, Machine, Now};
-use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, Member, NodeId};
-use rollcall_core::session::{self, EndedBy};
+use rollcall_core::cluster::exchange::ToSession;
+use rollcall_core::cluster::slots::{self, SlotCount};
+use rollcall_core::data::Data;
+use rollcall_core::data::journal::{self, Durability, Journal, Operation};
+use rollcall_core::engine::{ClientEffect, Engine, EngineOptions};
+use rollcall_core::limits;
+use rollcall_core::machine::{Instant, Now};
+use rollcall_core::model::names::{ConnectId, CoreId, DataInfoId, Incarnation, Member, NodeId};
+use rollcall_core::model::version::DatumVersion;
+use rollcall_core::session::{self, EndedBy, Session};
 use rollcall_core::support::tables::Seed;
 
 use crate::client::Client;
 use crate::cores::{Core, table_of};
 use crate::crashes::INTERVAL;
-use crate::disk::{Disk, Done};
-use crate::invariants::{self, Truth};
-use crate::planted::{Mischief, Planted};
+use crate::disk::Disk;
+use crate::invariants::{self, OwnerState, Truth};
+use crate::network::PeerLink;
+use crate::observer::{Observation, ShardObserver};
+use crate::planted::Planted;
 use crate::random::Random;
 use crate::sockets::Connection;
 use crate::steps::{Moment, Steps};
@@ -59,16 +64,16 @@ pub(crate) struct World {
     pub(crate) calm: bool,
     /// Some take back what others publish.
     pub(crate) has_thieves: bool,
-    streams: BTreeMap<(Member, Member), VecDeque<(Instant, Message)>>,
-    /// Which node has which slot; it stays so.
-    pub(crate) table: Arc<slots::Table>,
+    /// The links between nodes, by sending core and receiving node.
+    pub(crate) links: BTreeMap<(usize, usize), PeerLink>,
+    /// The slot table, which never changes. A single node runs standalone, without one.
+    table: Option<Arc<slots::Table>>,
     /// What gives the stamps of each node: never back.
     stamp_clocks: [u64; 3],
     /// Connections that were ever made.
     pub(crate) connected: u64,
     /// Registrations that were ever made: each has an id of its own.
     pub(crate) registered: u64,
-    pub(crate) mischief: Mischief,
     pub(crate) steps: Steps,
     /// Registrations that were lost with the power, and may be missing until their client is back.
     pub(crate) lost: BTreeSet<String>,
@@ -87,19 +92,7 @@ pub(crate) struct World {
 
 impl World {
     pub(crate) fn new(seed: u64, size: Size, planted: Option<Planted>, tables: Seed) -> Self {
-        let members: Vec<Member> = (0..size.nodes)
-            .flat_map(|node| {
-                (0..size.cores).map(move |core| Member {
-                    node: NodeId(node as u64 + 1),
-                    core: CoreId(core),
-                })
-            })
-            .collect();
-        let table = Arc::new(table_of(size));
-        let cores = members
-            .iter()
-            .map(|&me| Core::new(me, size, &table, seed, tables));
-        Self {
+        let mut world = Self {
             seed,
             size,
             tables,
@@ -114,19 +107,18 @@ impl World {
             services: (0..5)
                 .map(|number| DataInfoId::new(&format!("service-{number}"), "", ""))
                 .collect(),
-            cores: cores.collect(),
+            cores: Vec::new(),
             clients: Vec::new(),
             connections: BTreeMap::new(),
             truth: Truth::new(5),
             planted,
             calm: false,
             has_thieves: false,
-            streams: BTreeMap::new(),
-            table,
+            links: BTreeMap::new(),
+            table: (size.nodes > 1).then(|| Arc::new(table_of(size))),
             stamp_clocks: [0; 3],
             connected: 0,
             registered: 0,
-            mischief: Mischief::default(),
             steps: Steps::default(),
             lost: BTreeSet::new(),
             clock_counts: false,
@@ -135,7 +127,48 @@ impl World {
             traced: std::env::var("ROLLCALL_SIM_TRACE").ok(),
             trace: 0,
             broken: None,
+        };
+        for node in (0..size.nodes).map(node_id) {
+            for core in (0..size.cores).map(CoreId) {
+                let member = Member { node, core };
+                let data = Data::new(tables, DatumVersion::NOTHING_KNOWN, Journal::off());
+                let engine = world.start_engine(member, data.protecting(limits::PROTECT));
+                world.cores.push(Core::new(member, size, engine));
+            }
         }
+        world
+    }
+
+    /// Creates the engine of a core. In a world of several nodes it joins the cluster.
+    pub(crate) fn start_engine(&self, me: Member, data: Data) -> Engine<ShardObserver> {
+        let index = self.core_of(me);
+        let services = self.services.iter().cloned().enumerate();
+        let owned = services.filter(|(_, id)| self.owner_of(id) == index);
+        let random = Random::new(!self.seed ^ (index as u64) << 32);
+        let observer =
+            ShardObserver::new(me, owned.collect(), self.planted, random, !self.is_untraced);
+        let listed = self.table.as_ref().and_then(|table| table.session(me.node));
+        let incarnation = listed.unwrap_or(Incarnation(self.seed ^ self.life ^ me.node.0));
+        let (cores, seed) = (self.size.cores, self.tables);
+        let session = Session::new(session::Place::alone(me, incarnation.0, cores), seed);
+        let mut engine = Engine::new(
+            EngineOptions { me, cores, seed },
+            self.now,
+            session,
+            data,
+            observer,
+        );
+        if let Some(table) = &self.table {
+            engine.install_table(incarnation, table);
+        }
+        engine
+    }
+
+    /// The engine of a core, set to the current time.
+    pub(crate) fn engine(&mut self, core: usize) -> &mut Engine<ShardObserver> {
+        let engine = &mut self.cores[core].engine;
+        engine.set_time(self.now);
+        engine
     }
 
     /// A world of nodes that journal what they hold.
@@ -181,15 +214,9 @@ impl World {
     pub(crate) fn tick(&mut self, step: Duration) {
         self.now.monotonic = self.now.monotonic + step;
         self.now.wall_ms += u64::try_from(step.as_millis()).expect("a short step");
-        self.replay();
         self.send_requests();
         for core in 0..self.cores.len() {
-            self.receive_streams(core);
-            self.receive_lanes(core);
-            self.hear_disk(core, self.now.monotonic);
-            self.receive_sockets(core);
             self.turn(core);
-            self.move_lanes(core);
         }
         self.receive_at_clients();
         invariants::check(self);
@@ -277,28 +304,7 @@ impl World {
         let Some(event) = self.tamper_with_event(core, event) else {
             return;
         };
-        let mut out = Vec::new();
-        self.cores[core].session.handle(self.now, event, &mut out);
-        self.perform(core, out);
-    }
-
-    pub(crate) fn tell_data(&mut self, core: usize, session: Member, message: ToData) {
-        if self.steps.is_down {
-            return;
-        }
-        let id = data_info_id(&message).clone();
-        if self.owner_of(&id) != core {
-            self.break_rule(format!("{id:?} was told to a core that does not own it"));
-        }
-        let mut out = Vec::new();
-        let event = data::Event::FromSession { session, message };
-        self.cores[core].data.handle(self.now, event, &mut out);
-        let service = self.services.iter().position(|known| *known == id);
-        let service = service.expect("only known services are spoken of");
-        if let Err(what) = self.truth.record(service, self.cores[core].data.datum(&id)) {
-            self.break_rule(what);
-        }
-        self.perform_data(core, out);
+        self.engine(core).enqueue(event);
     }
 
     pub(crate) fn core_index(&self, node: usize, core: u16) -> usize {
@@ -306,17 +312,19 @@ impl World {
     }
 
     pub(crate) fn core_of(&self, member: Member) -> usize {
-        let node = usize::try_from(member.node.0 - 1).expect("few nodes");
-        self.core_index(node, member.core.0)
+        self.core_index(node_index(member.node), member.core.0)
     }
 
     /// The core whose shard has a service.
     pub(crate) fn owner_of(&self, id: &DataInfoId) -> usize {
-        let slot = self.table.slot_of(id);
-        self.core_of(Member {
-            node: self.table.row(slot).owner,
-            core: slot.core(self.size.cores),
-        })
+        let (node, slot) = match &self.table {
+            Some(table) => {
+                let slot = table.slot_of(id);
+                (node_index(table.row(slot).owner), slot)
+            }
+            None => (0, SlotCount::DEFAULT.slot_of(id.ring_hash())),
+        };
+        self.core_index(node, slot.core(self.size.cores).0)
     }
 
     pub(crate) fn delay(&mut self, up_to_ms: u64) -> Instant {
@@ -324,94 +332,105 @@ impl World {
         self.now.monotonic + Duration::from_millis(self.random.below(up_to))
     }
 
-    pub(crate) fn turn(&mut self, core: usize) {
+    /// One turn of a core, in the order of the production worker: disk, sockets, peers, other cores, what is due, then the output.
+    fn turn(&mut self, core: usize) {
+        let completed = self.receive_from_disk(core, self.now.monotonic);
         if self.steps.is_down {
             return;
         }
-        let mut out = Vec::new();
-        self.cores[core].data.handle_timeout(self.now, &mut out);
-        self.record_all(core);
-        self.perform_data(core, out);
-        let mut out = Vec::new();
-        self.cores[core].session.handle_timeout(self.now, &mut out);
-        self.perform(core, out);
+        self.replay(core);
+        self.receive_sockets(core);
+        self.engine(core).handle_queued();
+        self.receive_from_peers(core);
+        self.receive_lanes(core);
+        self.engine(core).settle();
+        self.engine(core).handle_due();
+        self.end_turn(core, completed);
+        self.move_lanes(core);
     }
 
-    fn perform(&mut self, core: usize, effects: Vec<session::Effect>) {
-        let member = self.cores[core].member;
-        let node = self.node_of(core);
-        for effect in effects {
-            if self.steps.is_down {
-                return;
+    /// Carries out the output of a core's engine. `completed` numbers the disk operations whose results this turn has handled.
+    pub(crate) fn end_turn(&mut self, core: usize, completed: Vec<usize>) {
+        self.read_observations(core);
+        let output = std::mem::take(&mut self.cores[core].engine.output);
+        let has_admin_effects = !output.federation.is_empty() || !output.taken_offline.is_empty();
+        assert!(!has_admin_effects, "this world has no operators");
+        for (lane, operation) in output.disk {
+            if !self.steps.is_down {
+                self.ask_disk(core, lane, operation);
             }
+        }
+        if self.steps.is_down {
+            return;
+        }
+        let member = self.cores[core].member;
+        for effect in output.clients {
             self.note(format_args!("{member:?} {effect:?}"));
-            match effect {
-                session::Effect::Answer {
-                    connect_id, answer, ..
-                } => self.answer(ConnectionKey { node, connect_id }, answer),
-                session::Effect::Push {
-                    connect_id,
-                    request_id,
-                } => self.push(core, ConnectionKey { node, connect_id }, request_id),
-                session::Effect::Resume(connect_id) => {
-                    let key = ConnectionKey { node, connect_id };
-                    if let Some(connection) = self.connections.get_mut(&key) {
-                        connection.is_parked = false;
-                    }
+            self.perform(core, effect);
+        }
+        for (to, message) in output.cores {
+            self.note(format_args!("{member:?} to {to:?} {message:?}"));
+            let message = self.tamper_with_lane(core, message);
+            self.cores[core].lanes[to.index()].outbox.push_back(message);
+        }
+        for (to, message) in output.peers {
+            self.note(format_args!("{member:?} to {to:?} {message:?}"));
+            self.send_to_peer(core, to, &message);
+        }
+        for number in completed {
+            self.steps.pass(number, Moment::Told);
+        }
+    }
+
+    fn perform(&mut self, core: usize, effect: ClientEffect) {
+        let key = ConnectionKey {
+            node: self.node_of(core),
+            connect_id: effect.connect_id(),
+        };
+        match effect {
+            ClientEffect::Answer { answer, .. } => self.answer(key, answer),
+            ClientEffect::Push { request_id, .. } => self.push(core, key, request_id),
+            ClientEffect::Resume(_) => {
+                if let Some(connection) = self.connections.get_mut(&key) {
+                    connection.is_parked = false;
                 }
-                session::Effect::Close(connect_id) => {
-                    self.end(ConnectionKey { node, connect_id }, EndedBy::Us)
+            }
+            ClientEffect::Close(_) => self.end(key, EndedBy::Us),
+        }
+    }
+
+    /// Reads the log of a core's observer, then records the current state of the core's services.
+    fn read_observations(&mut self, core: usize) {
+        for observation in std::mem::take(&mut self.cores[core].engine.observer.log) {
+            match observation {
+                Observation::State(service, state) => self.record(service, state),
+                Observation::Trace(line) => self.note(format_args!("{line}")),
+                Observation::Misrouted(id) => {
+                    self.break_rule(format!("{id:?} was sent to a core that does not own it"));
                 }
-                session::Effect::ToCore { core: to, message } => {
-                    let message = self.tamper_with_lane(core, message);
-                    self.cores[core].lanes[to.index()].outbox.push_back(message);
+                Observation::ForgedDone(session, token) => {
+                    let done = ToSession::Done {
+                        token,
+                        refused: None,
+                    };
+                    self.tell_session(self.core_of(session), session::Event::FromData(done));
                 }
-                session::Effect::Expel(_)
-                | session::Effect::HoldGraces(_)
-                | session::Effect::Follow { .. }
-                | session::Effect::Unfollow { .. }
-                | session::Effect::TakenOff(_) => {
-                    unreachable!("there are no operators")
-                }
-                session::Effect::Declare { .. } | session::Effect::ToNode { .. } => {
-                    unreachable!("there is no table")
-                }
-                session::Effect::ToData { owner, message } => {
-                    self.send_to_data(core, owner, message)
-                }
+            }
+        }
+        for service in 0..self.services.len() {
+            let (id, data) = (&self.services[service], self.cores[core].data());
+            if self.owner_of(id) == core
+                && data.is_complete(id)
+                && let Some(datum) = data.datum(id)
+            {
+                self.record(service, OwnerState::of(datum));
             }
         }
     }
 
-    fn perform_data(&mut self, core: usize, effects: Vec<data::Effect>) {
-        let owner = self.cores[core].member;
-        for effect in effects {
-            if self.steps.is_down {
-                return;
-            }
-            let (session, message) = match effect {
-                data::Effect::ToSession { session, message } => (session, message),
-                data::Effect::Disk { lane, operation } => {
-                    self.ask_disk(core, lane, operation);
-                    continue;
-                }
-                data::Effect::Report(_) => continue,
-                data::Effect::ToNode { .. } | data::Effect::ToMeta(_) => {
-                    unreachable!("there is no table")
-                }
-            };
-            self.note(format_args!("{owner:?} to {session:?} {message:?}"));
-            let Some(message) = self.tamper_with_answer(session, message) else {
-                continue;
-            };
-            let bytes = bincode::serialize(&message).expect("encodes");
-            if session.node == owner.node {
-                let message = bincode::deserialize(&bytes).expect("decodes");
-                let to = self.core_of(session);
-                self.tell_session(to, session::Event::FromData(message));
-            } else {
-                self.send(owner, session, || Message::ToSession(bytes.clone()));
-            }
+    fn record(&mut self, service: usize, state: OwnerState) {
+        if let Err(what) = self.truth.record(service, state) {
+            self.break_rule(what);
         }
     }
 
@@ -429,125 +448,30 @@ impl World {
         self.steps.pass(number, Moment::HandedOver);
     }
 
-    /// Tells a shard what its disk has done until then.
-    pub(crate) fn hear_disk(&mut self, core: usize, until: Instant) {
+    /// Gives a shard the results of the disk operations that are due by `until`. Returns their numbers.
+    pub(crate) fn receive_from_disk(&mut self, core: usize, until: Instant) -> Vec<usize> {
         let disk = self.cores[core].disk.as_ref();
-        for number in disk.map_or_else(Vec::new, |disk| disk.due(until)) {
+        let due = disk.map_or_else(Vec::new, |disk| disk.due(until));
+        for &number in &due {
             if self.steps.pass(number, Moment::Due) {
-                return;
+                return Vec::new();
             }
             let done = self.cores[core].disk_mut().finish(number);
-            self.tell_disk_done(core, done);
-            if self.steps.pass(number, Moment::Told) {
-                return;
-            }
+            self.engine(core).handle_data_event(done.into());
         }
         if let Some(done) = self.cores[core].early.take() {
-            self.tell_disk_done(core, done);
+            self.engine(core).handle_data_event(done.into());
         }
+        self.engine(core).route_data_effects();
         self.notice_trouble(core);
+        due
     }
 
     /// What is shown from here on may not be written.
     pub(crate) fn notice_trouble(&mut self, core: usize) {
-        if self.cores[core].data.journal().trouble().is_some() {
+        if self.cores[core].data().journal().trouble().is_some() {
             self.cores[core].troubled_at = Some(self.now.monotonic);
         }
-    }
-
-    pub(crate) fn tell_disk_done(&mut self, core: usize, done: Done) {
-        let mut out = Vec::new();
-        let Done {
-            lane,
-            result,
-            buffer,
-        } = done;
-        let event = data::Event::Disk {
-            lane,
-            result,
-            buffer,
-        };
-        self.cores[core].data.handle(self.now, event, &mut out);
-        self.perform_data(core, out);
-    }
-
-    /// What changed without anybody saying so: the end of a grace or of a hold.
-    fn record_all(&mut self, core: usize) {
-        for service in 0..self.services.len() {
-            let id = &self.services[service];
-            if self.owner_of(id) != core {
-                continue;
-            }
-            let datum = self.cores[core].data.datum(id);
-            if let Err(what) = self.truth.record(service, datum) {
-                self.break_rule(what);
-            }
-        }
-    }
-
-    fn send_to_data(&mut self, core: usize, node: NodeId, message: ToData) {
-        let from = self.cores[core].member;
-        let owner = self.cores[self.owner_of(data_info_id(&message))].member;
-        if owner.node != node {
-            self.break_rule(format!("{node:?} was told what {owner:?} owns"));
-        }
-        let Some(message) = self.tamper_with_change(core, owner, message) else {
-            return;
-        };
-        let bytes = bincode::serialize(&message).expect("encodes");
-        if owner.node == from.node {
-            let message: ToData = bincode::deserialize(&bytes).expect("decodes");
-            let to = self.core_of(owner);
-            self.tell_data(to, from, message);
-        } else {
-            self.send(from, owner, || Message::ToData(bytes.clone()));
-        }
-    }
-
-    /// Puts a message into its stream, which keeps the order of what it does not lose.
-    fn send(&mut self, from: Member, to: Member, message: impl Fn() -> Message) {
-        if !self.calm && self.random.chance(60) {
-            return;
-        }
-        let copies = if !self.calm && self.random.chance(60) {
-            2
-        } else {
-            1
-        };
-        for _ in 0..copies {
-            let at = self.delay(120);
-            let stream = self.streams.entry((from, to)).or_default();
-            let at = stream.back().map_or(at, |&(last, _)| last.max(at));
-            stream.push_back((at, message()));
-        }
-    }
-
-    fn receive_streams(&mut self, core: usize) {
-        let me = self.cores[core].member;
-        let senders: Vec<Member> = self.cores.iter().map(|core| core.member).collect();
-        for from in senders {
-            while let Some(message) = self.take_arrived(from, me) {
-                match message {
-                    Message::ToData(bytes) => {
-                        let message = bincode::deserialize(&bytes).expect("decodes");
-                        self.tell_data(core, from, message);
-                    }
-                    Message::ToSession(bytes) => {
-                        let message = bincode::deserialize(&bytes).expect("decodes");
-                        self.tell_session(core, session::Event::FromData(message));
-                    }
-                }
-            }
-        }
-    }
-
-    fn take_arrived(&mut self, from: Member, to: Member) -> Option<Message> {
-        let stream = self.streams.get_mut(&(from, to))?;
-        let (at, _) = stream.front()?;
-        if *at > self.now.monotonic {
-            return None;
-        }
-        stream.pop_front().map(|(_, message)| message)
     }
 
     fn receive_lanes(&mut self, core: usize) {
@@ -625,18 +549,12 @@ impl World {
     }
 }
 
-/// What goes between nodes, encoded.
-enum Message {
-    ToData(Vec<u8>),
-    ToSession(Vec<u8>),
+/// The id of the node with this index.
+pub(crate) fn node_id(node: usize) -> NodeId {
+    NodeId(node as u64 + 1)
 }
 
-/// The service that a message to an owner is about.
-pub(crate) fn data_info_id(message: &ToData) -> &DataInfoId {
-    match message {
-        ToData::Put { data_info_id, .. }
-        | ToData::Remove { data_info_id, .. }
-        | ToData::Interest { data_info_id, .. }
-        | ToData::NoInterest { data_info_id } => data_info_id,
-    }
+/// The index of the node with this id.
+pub(crate) fn node_index(node: NodeId) -> usize {
+    usize::try_from(node.0 - 1).expect("few nodes")
 }

@@ -6,9 +6,10 @@ use std::time::Duration;
 use rollcall_core::machine::Instant;
 
 use super::clients::Subscriber;
-use super::nodes::{SERVICES, World, id_of, index_of, publisher};
+use super::nodes::{SERVICES, World, publisher};
 use super::processes::{CORES, Process};
 use super::rules::Versions;
+use crate::world::{node_id, node_index};
 
 impl World {
     pub(super) fn follow_fates(&mut self) {
@@ -25,7 +26,7 @@ impl World {
             self.missing.remove(&node);
             self.tell(|| format!("n{} is missed", node + 1));
             for process in self.processes.iter_mut().flatten() {
-                process.member.suspect(id_of(node));
+                process.member.suspect(node_id(node));
             }
         }
         for node in due(&self.back) {
@@ -40,7 +41,7 @@ impl World {
         let now = self.now.monotonic;
         for node in 0..self.processes.len() {
             let is_held = self.holds.iter().any(|hold| hold.from == node);
-            let is_listed = self.meta.life(id_of(node)).is_some();
+            let is_listed = self.meta.life(node_id(node)).is_some();
             if !is_listed || self.is_running(node) && !is_held {
                 self.seen_at[node] = now;
             }
@@ -97,7 +98,7 @@ impl World {
             let mut gone = gone.filter(|one| !one.wanted && one.is_answered);
             gone.find_map(|one| {
                 let row = table.row(table.slot_of(&self.ids[one.service]));
-                let holders: Vec<_> = row.holders().map(index_of).collect();
+                let holders: Vec<_> = row.holders().map(node_index).collect();
                 let know_it_alone = holders.contains(&here) && !holders.contains(&half_open.node);
                 let has_seen = |it: &Subscriber| {
                     let is_there = it.wire.is_some_and(|wire| wire.node == half_open.node);

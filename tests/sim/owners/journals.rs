@@ -1,10 +1,9 @@
 //! The real journal of each shard, on a disk that takes no time: a killed process comes back with what it had written.
 
+use rollcall_core::data::Data;
 use rollcall_core::data::journal::replay::ReplayedService;
-use rollcall_core::data::journal::{Former, Journal, Lane, Life, Operation};
-use rollcall_core::data::{Data, Effect, Event};
+use rollcall_core::data::journal::{Former, Journal, Life};
 use rollcall_core::limits;
-use rollcall_core::machine::{Instant, Machine, Now};
 use rollcall_core::model::names::CoreId;
 use rollcall_core::model::version::DatumVersion;
 
@@ -21,40 +20,17 @@ pub(super) struct Left {
     highest: Option<DatumVersion>,
 }
 
-/// Does what a journal asks for; gives what its shard hears of that.
-pub(super) fn perform(disk: &mut Disk, lane: Lane, operation: Operation) -> Event {
-    disk.ask(0, Instant::default(), lane, operation);
-    let done = disk.finish(0);
-    Event::Disk {
-        lane,
-        result: done.result,
-        buffer: done.buffer,
-    }
-}
-
-/// `Driver::prepare` of `roles/src`.
-fn prepare(now: Now, data: &mut Data, disk: &mut Disk) {
-    while !data.journal().is_ready() {
-        let mut out = Vec::new();
-        data.handle_timeout(now, &mut out);
-        while let Some(effect) = out.pop() {
-            if let Effect::Disk { lane, operation } = effect {
-                data.handle(now, perform(disk, lane, operation), &mut out);
-            }
-        }
-    }
-}
-
 impl World {
     /// The shard of one of so many cores, with its part of what was left.
     pub(super) fn recover(
         &self,
         node: usize,
-        (core, cores): (CoreId, u16),
+        core: CoreId,
+        cores: u16,
         left: &mut Left,
     ) -> (Data, Disk) {
         let is_divided_anew = left.shards.len() != usize::from(cores);
-        let (mut disk, mut former) = match is_divided_anew {
+        let (disk, mut former) = match is_divided_anew {
             true => Default::default(),
             false => std::mem::take(&mut left.shards[core.index()]),
         };
@@ -75,22 +51,21 @@ impl World {
         let services = left.services.extract_if(.., is_here).collect();
         let now = self.now_at(node);
         data.recover(now.monotonic, limits::RETURN_GRACE, services);
-        prepare(now, &mut data, &mut disk);
-        data.serve(now.monotonic);
         (data, disk)
     }
 
     /// Ends a process and reads its disks. Where everything was written, that must be what it held.
     pub(super) fn kill(&mut self, node: usize) -> Option<Left> {
         let mut left = Left::default();
-        for (shard, mut machines) in (0..).zip(self.processes[node].take()?.machines) {
-            let found = machines.disk.replay(shard, self.tables, 0);
-            if machines.data.journal().pending_bytes() == 0 {
-                self.compare(node, &machines.data, &found.replayed.services);
+        for (shard, mut worker) in (0..).zip(self.processes[node].take()?.workers) {
+            worker.submit_to_disk();
+            let found = worker.disk.replay(shard, self.tables, 0);
+            if worker.engine.data().journal().pending_bytes() == 0 {
+                self.compare(node, worker.engine.data(), &found.replayed.services);
             }
             left.highest = left.highest.max(Some(found.replayed.highest));
             left.services.extend(found.replayed.services);
-            left.shards.push((machines.disk, found.former));
+            left.shards.push((worker.disk, found.former));
         }
         Some(left)
     }

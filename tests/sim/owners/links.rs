@@ -8,14 +8,15 @@ use std::time::Duration;
 
 use rollcall_core::cluster::peer_message::Parcel;
 use rollcall_core::cluster::slots::Table;
+use rollcall_core::data;
 use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{CoreId, Incarnation, NodeId};
-use rollcall_core::{data, session};
 
-use super::nodes::{World, id_of};
+use super::nodes::World;
 use super::omissions::Omitted;
-use super::processes::{CORES, Heard, Process};
+use super::processes::{CORES, Process};
+use crate::world::node_id;
 
 /// A peer that is not heard for so long is gone, as `io/src/links/link.rs` has it.
 const SILENCE: Duration = limits::LINK_LOOK_EVERY.saturating_mul(3);
@@ -51,7 +52,7 @@ impl World {
     pub(super) fn keep_links(&mut self, from: usize, table: &Table) {
         for core in self.cores_of(from) {
             for to in (0..self.processes.len()).filter(|to| *to != from) {
-                let meant = table.node(id_of(to)).map(|node| node.incarnation);
+                let meant = table.node(node_id(to)).map(|node| node.incarnation);
                 let dials_at = self.later(100);
                 let link = self.links.entry((from, core, to)).or_default();
                 if link.meant != meant {
@@ -80,7 +81,7 @@ impl World {
             link.dials_at = None;
             link.on_its_way.retain(|(at, _)| *at <= now);
             link.on_its_way.push_back((at, Item::Linked));
-            self.hear_linked(from, core, id_of(to));
+            self.hear_linked(from, core, node_id(to));
         }
     }
 
@@ -130,27 +131,26 @@ impl World {
             // Any core may have been waited for by one of the other node.
             Item::Linked => {
                 for core in self.cores_of(node) {
-                    self.hear_linked(node, core, id_of(from));
+                    self.hear_linked(node, core, node_id(from));
                 }
             }
             Item::Parcel(bytes) => {
                 let parcel = bincode::deserialize(&bytes).expect("it decodes");
-                self.hear_parcel(node, id_of(from), parcel);
+                self.hear_parcel(node, node_id(from), parcel);
             }
         }
     }
 
-    /// `Machines::hear_linked`.
+    /// Notifies a core of a new link to or from another node.
     fn hear_linked(&mut self, node: usize, core: CoreId, other: NodeId) {
         let Some(process) = &mut self.processes[node] else {
             return;
         };
         process.member.leases.trust(other);
-        if self.omitted != Some(Omitted::CopiedAgain) {
-            self.hear(node, core, Heard::Data(data::Event::Linked(other)));
-        }
-        if self.omitted != Some(Omitted::ToldAgain) {
-            self.hear(node, core, Heard::Session(session::Event::Linked(other)));
+        if self.omitted == Some(Omitted::ToldAgain) {
+            self.inject(node, core, data::Event::Linked(other));
+        } else if let Some(engine) = self.engine(node, core) {
+            engine.on_linked(other);
         }
     }
 

@@ -9,8 +9,9 @@ use rollcall_core::meta::cluster::{ClusterCommand, ClusterId, ClusterState};
 use rollcall_core::meta::consensus::{Consensus, Proposal};
 use rollcall_core::model::names::{Incarnation, NodeId};
 
-use super::nodes::{World, id_of};
+use super::nodes::World;
 use crate::model_log::ModelLog;
+use crate::world::node_id;
 
 pub(super) const SLOTS: SlotCount = SlotCount::new(8);
 
@@ -82,7 +83,7 @@ impl World {
         for node in 0..self.processes.len() {
             let leader = self.meta.leader.filter(|leader| *leader != node);
             let is_cut = leader.is_some_and(|it| self.is_held(it, node) || self.is_held(node, it));
-            self.meta.log.cut(id_of(node), is_cut);
+            self.meta.log.cut(node_id(node), is_cut);
             let hears_at_once = self.calm || self.meta.leader == Some(node);
             if hears_at_once || self.random.chance(100) {
                 let places = if hears_at_once {
@@ -90,7 +91,7 @@ impl World {
                 } else {
                     1 + self.random.below(20)
                 };
-                self.meta.log.inform(id_of(node), places);
+                self.meta.log.inform(node_id(node), places);
             }
         }
     }
@@ -107,7 +108,7 @@ impl World {
         if self.meta.leader.is_none() && self.meta.elects_at <= now {
             let node = self.random.index(self.processes.len());
             if self.is_running(node) {
-                self.meta.log.lead(id_of(node));
+                self.meta.log.lead(node_id(node));
                 self.meta.leader = Some(node);
             }
         }

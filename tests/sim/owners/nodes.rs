@@ -6,7 +6,7 @@ use std::time::Duration;
 use rollcall_core::cluster::slots::plan::{self, Refill};
 use rollcall_core::cluster::slots::{Counter, Slot};
 use rollcall_core::machine::{Instant, Now};
-use rollcall_core::model::names::{CoreId, DataInfoId, NodeId, RegisterId};
+use rollcall_core::model::names::{CoreId, DataInfoId, RegisterId};
 use rollcall_core::support::tables::Seed;
 
 use super::clients::{Client, Publisher, Subscriber, Wire};
@@ -19,6 +19,7 @@ use super::omissions::Omitted;
 use super::processes::Process;
 use super::rules::{List, Versions};
 use crate::random::Random;
+use crate::world::node_index;
 
 pub(super) const SERVICES: usize = 6;
 pub(super) const CLIENTS: usize = 8;
@@ -29,6 +30,8 @@ pub(super) struct World {
     pub(super) tables: Seed,
     pub(super) now: Now,
     pub(super) trace: u64,
+    /// `ROLLCALL_SIM_TRACE` is set.
+    pub(super) is_traced: bool,
     pub(super) random: Random,
     pub(super) calm: bool,
     pub(super) ids: Vec<DataInfoId>,
@@ -84,14 +87,6 @@ pub(super) struct World {
     pub(super) broken: Option<String>,
 }
 
-pub(super) fn id_of(node: usize) -> NodeId {
-    NodeId(node as u64 + 1)
-}
-
-pub(super) fn index_of(node: NodeId) -> usize {
-    usize::try_from(node.0 - 1).expect("few nodes")
-}
-
 /// Whether half of the clients speak by the library for Rust: in some worlds of each kind.
 fn has_library(seed: u64) -> bool {
     seed / 16 % 7 == 4
@@ -108,6 +103,7 @@ impl World {
             tables,
             now,
             trace: 0,
+            is_traced: std::env::var_os("ROLLCALL_SIM_TRACE").is_some(),
             random: Random::new(seed),
             calm: false,
             ids: (0..SERVICES)
@@ -190,7 +186,7 @@ impl World {
 
     /// A line for whoever looks for a fault: `ROLLCALL_SIM_TRACE=1`.
     pub(super) fn tell(&self, what: impl FnOnce() -> String) {
-        if std::env::var_os("ROLLCALL_SIM_TRACE").is_some() {
+        if self.is_traced {
             println!("{} ms  {}", self.now.monotonic.0 / 1_000_000, what());
         }
     }
@@ -256,7 +252,11 @@ impl World {
         let seed = self.seed;
         for (node, process) in self.processes.iter_mut().enumerate() {
             let process = process.as_mut().expect("all are back");
-            for stats in process.machines.iter_mut().map(|it| it.data.gauge()) {
+            for stats in process
+                .workers
+                .iter_mut()
+                .map(|it| it.engine.data_mut().gauge())
+            {
                 let (repaired, missed) = (
                     stats.divergences_repaired,
                     stats.takeovers_without_a_session,
@@ -283,11 +283,11 @@ impl World {
         for (service, id) in self.ids.iter().enumerate() {
             let slot = table.slot_of(id);
             let row = table.row(slot);
-            let owner = self.processes[index_of(row.owner)]
+            let owner = self.processes[node_index(row.owner)]
                 .as_mut()
                 .expect("it is back");
             let core = slot.core(owner.member.me.weight);
-            if !owner.at(core).data.is_complete(id) {
+            if !owner.at(core).engine.data().is_complete(id) {
                 return Err(format!("seed={seed}: {row:?} of {id} is not complete"));
             }
             let clients = self.clients.iter();

@@ -1,5 +1,6 @@
 //! Rules that are left out, one at a time: the world sees to it that they do not hold. This is the test of the simulator itself.
 
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use rollcall_core::cluster::exchange::{Removal, ToData, ToSession};
@@ -7,14 +8,17 @@ use rollcall_core::cluster::peer_message::{Content, Parcel};
 use rollcall_core::cluster::replication::ToReplica;
 use rollcall_core::cluster::resync::Declare;
 use rollcall_core::cluster::slots::{Counter, Level, Row, Table};
-use rollcall_core::data::{self, OwnerReport};
+use rollcall_core::data::{self, Data, OwnerReport};
+use rollcall_core::engine::Observer;
 use rollcall_core::limits;
+use rollcall_core::machine::Now;
 use rollcall_core::model::clients::Clients;
-use rollcall_core::model::names::{CoreId, NodeId};
+use rollcall_core::model::names::{CoreId, Incarnation, NodeId};
+use rollcall_core::session::{self, Session};
 
-use super::nodes::{World, id_of, index_of};
-use super::processes::Heard;
+use super::nodes::World;
 use super::sockets::CLIENTS_AT;
+use crate::world::{node_id, node_index};
 
 /// A rule that is left out: the world sees to it that it does not hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +67,77 @@ pub(crate) enum Omitted {
     ClaimsHeld,
     /// Another data center is not told again, after a cut, what is followed there.
     FollowedAgain,
+}
+
+/// Omits the rules that hold inside an engine, and prints the engine's events if the run is traced.
+pub(super) struct OmittingObserver {
+    pub(super) omitted: Option<Omitted>,
+    /// The incarnation in which the core joined the cluster.
+    pub(super) first_incarnation: Option<Incarnation>,
+    /// Names the core in the trace, if there is one.
+    pub(super) trace_label: Option<String>,
+}
+
+impl Observer for OmittingObserver {
+    fn on_session_event(&mut self, now: Now, session: &mut Session, event: &session::Event) {
+        self.trace(now, "session receives", event);
+        if self.omitted == Some(Omitted::DeclaredAnew)
+            && let session::Event::Table(_) = event
+            && let Some(first) = self.first_incarnation
+        {
+            session.live_anew(first);
+        }
+    }
+
+    fn on_data_event(&mut self, now: Now, _data: &Data, event: &mut data::Event) -> bool {
+        self.trace(now, "data receives", event);
+        match event {
+            data::Event::Linked(_) => return self.omitted != Some(Omitted::CopiedAgain),
+            data::Event::FromSession { message, .. } => self.omit_from_request(message),
+            data::Event::Declared { declare, .. } => self.omit_from_resync(declare),
+            data::Event::FromNode { parcel, .. } => match &mut parcel.content {
+                Content::ToData(message) => self.omit_from_request(message),
+                Content::Declare(declare) => self.omit_from_resync(declare),
+                _ => {}
+            },
+            _ => {}
+        }
+        true
+    }
+
+    fn on_data_effect(&mut self, now: Now, effect: &mut data::Effect) -> bool {
+        if let data::Effect::ToSession { message, .. } = effect {
+            self.trace(now, "session receives", message);
+        }
+        true
+    }
+}
+
+impl OmittingObserver {
+    fn trace(&self, now: Now, step: &str, what: &dyn Debug) {
+        if let Some(label) = &self.trace_label {
+            println!(
+                "{} ms  {label} {step} {what:?}",
+                now.monotonic.0 / 1_000_000
+            );
+        }
+    }
+
+    fn omit_from_resync(&self, resync: &mut Declare) {
+        match self.omitted {
+            Some(Omitted::ShownDeclared) => resync.shown.clear(),
+            Some(Omitted::RemovedDeclared) => resync.removed.clear(),
+            _ => {}
+        }
+    }
+
+    fn omit_from_request(&self, message: &mut ToData) {
+        if let (Some(Omitted::TakenBackAtOnce), ToData::Remove { removal, .. }) =
+            (self.omitted, message)
+        {
+            removal.may_return = true;
+        }
+    }
 }
 
 impl World {
@@ -140,24 +215,6 @@ impl World {
         }
     }
 
-    /// Takes out of a Declare what a rule that is left out would have in it.
-    pub(super) fn leave_out(&self, declare: &mut Declare) {
-        match self.omitted {
-            Some(Omitted::ShownDeclared) => declare.shown.clear(),
-            Some(Omitted::RemovedDeclared) => declare.removed.clear(),
-            _ => {}
-        }
-    }
-
-    /// The same of one word to an owner.
-    pub(super) fn leave_out_of_word(&self, said: &mut ToData) {
-        if let (Some(Omitted::TakenBackAtOnce), ToData::Remove { removal, .. }) =
-            (self.omitted, said)
-        {
-            removal.may_return = true;
-        }
-    }
-
     /// Whoever hears this takes it for the word of a session that is there.
     pub(super) fn confuse_lives(&self, node: usize, from: NodeId, parcel: &mut Parcel) {
         let process = self.processes[node].as_ref();
@@ -198,14 +255,14 @@ impl World {
                 content: Content::ToSession(ToSession::Done { token, refused }),
                 ..said.clone()
             };
-            self.send(node, said.slot.core(cores), index_of(from), &done);
+            self.send(node, said.slot.core(cores), node_index(from), &done);
         }
         is_over
     }
 
     /// The number of a process that starts.
     pub(super) fn numbered(&self, node: usize, fresh: u64) -> u64 {
-        let former = self.meta.life(id_of(node));
+        let former = self.meta.life(node_id(node));
         let former = former.filter(|_| self.omitted == Some(Omitted::NumberedAnew));
         former.map_or(fresh, |former| former.0)
     }
@@ -227,7 +284,7 @@ impl World {
     pub(super) fn end_graces(&mut self, node: usize, core: CoreId) {
         if self.omitted == Some(Omitted::GraceOfTheDead) {
             let all = Clients::at([CLIENTS_AT.ip()]);
-            self.hear(node, core, Heard::Data(data::Event::Expel(all)));
+            self.inject(node, core, data::Event::Expel(all));
         }
     }
 
@@ -284,7 +341,7 @@ impl World {
             return;
         }
         for (slot, row) in table.rows().filter(|(slot, _)| slot.core(cores) == core) {
-            if row.owner != id_of(node) || !self.forged.insert((slot, row.counter)) {
+            if row.owner != node_id(node) || !self.forged.insert((slot, row.counter)) {
                 continue;
             }
             for session in table.sessions() {
@@ -299,7 +356,7 @@ impl World {
                     node: session.node,
                     parcel: Box::new(parcel),
                 };
-                self.hear(node, core, Heard::Data(declared));
+                self.inject(node, core, declared);
             }
         }
     }
@@ -312,7 +369,7 @@ impl World {
         if self.omitted != Some(Omitted::LevelOnly) {
             return;
         }
-        for (slot, row) in table.rows().filter(|(_, row)| row.owner == id_of(node)) {
+        for (slot, row) in table.rows().filter(|(_, row)| row.owner == node_id(node)) {
             let learner = row.learner().filter(|_| row.is_complete);
             let life = learner.and_then(|learner| table.node(learner.node));
             if let (Some(learner), Some(life)) = (learner, life) {

@@ -6,7 +6,8 @@ use rollcall_core::cluster::slots::{Change, NodeState};
 use rollcall_core::meta::cluster::ClusterCommand;
 use rollcall_core::meta::{MetaCommand, Switch};
 
-use super::nodes::{World, id_of};
+use super::nodes::World;
+use crate::world::node_id;
 
 const COPIES_MAX: u64 = 3;
 
@@ -45,7 +46,7 @@ impl World {
             return;
         }
         self.tell(|| format!("the cluster begins anew from what n{} knows", node + 1));
-        self.meta.log.begin_anew(id_of(node));
+        self.meta.log.begin_anew(node_id(node));
         self.meta.leader = None;
         self.trouble(self.now.monotonic + Duration::from_secs(5));
     }
@@ -55,12 +56,13 @@ impl World {
         let table = self.meta.table();
         table.is_some_and(|table| {
             let mut nodes = table.nodes().iter();
-            nodes.any(|it| it.roles.data && it.state == NodeState::Working && it.id != id_of(node))
+            nodes
+                .any(|it| it.roles.data && it.state == NodeState::Working && it.id != node_id(node))
         })
     }
 
     fn set_state(&mut self, node: usize, state: NodeState) {
-        let node = id_of(node);
+        let node = node_id(node);
         self.order(ClusterCommand::Slots(Change::State { node, state }));
     }
 

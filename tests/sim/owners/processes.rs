@@ -1,22 +1,23 @@
 //! Processes: the machines of each core, the member that they share, and what they say to each other before anything leaves the node.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
 use rollcall_core::cluster::link::{Advertised, Roles};
-use rollcall_core::cluster::peer_message::{Content, Parcel};
+use rollcall_core::cluster::peer_message::Parcel;
 use rollcall_core::cluster::slots::Table;
-use rollcall_core::data::{self, Data};
-use rollcall_core::machine::{Instant, Machine};
+use rollcall_core::data;
+use rollcall_core::engine::{ClientEffect, Engine, EngineOptions};
+use rollcall_core::machine::Instant;
 use rollcall_core::meta::cluster::Node;
 use rollcall_core::model::names::{self, CoreId, Incarnation, NodeId};
 use rollcall_core::session::{self, Session};
 
-use super::journals::{self, Left};
+use super::journals::Left;
 use super::members::Member;
-use super::nodes::{World, id_of, index_of};
-use super::omissions::Omitted;
-use crate::disk::Disk;
+use super::nodes::World;
+use super::omissions::{Omitted, OmittingObserver};
+use crate::disk::{Disk, Done};
+use crate::world::{node_id, node_index};
 
 /// Those that a process may have: it begins with one, two or three.
 pub(super) const CORES: [CoreId; 3] = [CoreId(0), CoreId(1), CoreId(2)];
@@ -24,7 +25,7 @@ pub(super) const CORES: [CoreId; 3] = [CoreId(0), CoreId(1), CoreId(2)];
 /// One life of a process.
 pub(super) struct Process {
     pub(super) member: Member,
-    pub(super) machines: Vec<Machines>,
+    pub(super) workers: Vec<SimWorker>,
     pub(super) number: u64,
     /// The last table of which the cores know, and the life in which they follow it; nothing before they are in step.
     pub(super) follows: Option<(Arc<Table>, Incarnation)>,
@@ -33,22 +34,43 @@ pub(super) struct Process {
     stamp: u64,
 }
 
-/// Those of one core.
-pub(super) struct Machines {
-    pub(super) session: Session,
-    pub(super) data: Data,
+/// One data core of a process.
+pub(super) struct SimWorker {
+    pub(super) engine: Engine<OmittingObserver>,
     pub(super) disk: Disk,
+    /// Results of disk operations, which the engine gets in the next turn.
+    completed: Vec<Done>,
+    /// How many connections the core has accepted.
     pub(super) connections: u32,
 }
 
-/// What a machine of one core hears.
-pub(super) enum Heard {
-    Session(session::Event),
-    Data(data::Event),
-}
+impl SimWorker {
+    /// Runs the journal until the shard may serve, as the production worker does at startup.
+    fn prepare(&mut self) {
+        while !self.engine.data().journal().is_ready() {
+            self.receive_from_disk();
+            self.engine.handle_timeouts();
+            self.submit_to_disk();
+        }
+        let now = self.engine.now().monotonic;
+        self.engine.data_mut().serve(now);
+    }
 
-/// What is to be heard within a node, in order.
-type Hearing = VecDeque<(CoreId, Heard)>;
+    fn receive_from_disk(&mut self) {
+        for done in self.completed.drain(..) {
+            self.engine.handle_data_event(done.into());
+        }
+        self.engine.route_data_effects();
+    }
+
+    /// The disk completes every operation at once.
+    pub(super) fn submit_to_disk(&mut self) {
+        for (lane, operation) in self.engine.output.disk.drain(..) {
+            self.disk.ask(0, Instant::default(), lane, operation);
+            self.completed.push(self.disk.finish(0));
+        }
+    }
+}
 
 impl Process {
     /// The life in which it speaks to other nodes.
@@ -73,13 +95,9 @@ impl Process {
         CoreId(u16::try_from(number % cores).expect("few cores"))
     }
 
-    pub(super) fn at(&mut self, core: CoreId) -> &mut Machines {
-        &mut self.machines[core.index()]
+    pub(super) fn at(&mut self, core: CoreId) -> &mut SimWorker {
+        &mut self.workers[core.index()]
     }
-}
-
-fn member(node: NodeId, core: CoreId) -> names::Member {
-    names::Member { node, core }
 }
 
 fn listed(id: NodeId, roles: Roles, incarnation: u64, cores: u16, remembers: bool) -> Node {
@@ -103,15 +121,15 @@ impl World {
         let left = self.journals[node].take();
         let remembers = left.is_some() && self.omitted != Some(Omitted::KeepersFirst);
         let roles = self.roles_of(node);
-        let me = listed(id_of(node), roles, incarnation, cores, remembers);
+        let me = listed(node_id(node), roles, incarnation, cores, remembers);
         let consensus = self.meta.log.start(me.id);
         let mut left = left.unwrap_or_default();
-        let machines = (0..cores).map(|core| self.machines(&me, CoreId(core), &mut left));
-        let machines = machines.collect();
+        let workers = (0..cores).map(|core| self.start_worker(&me, CoreId(core), &mut left));
+        let workers = workers.collect();
         self.tell(|| format!("n{} starts as {incarnation} with {cores} cores", node + 1));
         self.processes[node] = Some(Process {
             member: Member::new(consensus, me, self.copies),
-            machines,
+            workers,
             number: incarnation,
             follows: None,
             frozen_until: Instant::default(),
@@ -129,39 +147,68 @@ impl World {
         }
     }
 
-    /// Those of one core, with what its part of the journal had.
-    fn machines(&self, me: &Node, core: CoreId, left: &mut Left) -> Machines {
-        let (data, disk) = self.recover(index_of(me.id), (core, me.weight), left);
-        let place = session::Place::alone(member(me.id, core), me.incarnation, me.weight);
-        Machines {
-            session: Session::new(place, self.tables),
-            data,
+    /// Starts one core from its part of the journal.
+    fn start_worker(&self, node: &Node, core: CoreId, left: &mut Left) -> SimWorker {
+        let index = node_index(node.id);
+        let (cores, seed) = (node.weight, self.tables);
+        let me = names::Member {
+            node: node.id,
+            core,
+        };
+        let (data, disk) = self.recover(index, core, cores, left);
+        let session = Session::new(session::Place::alone(me, node.incarnation, cores), seed);
+        let observer = OmittingObserver {
+            omitted: self.omitted,
+            first_incarnation: None,
+            trace_label: self.is_traced.then(|| format!("n{} {core:?}", index + 1)),
+        };
+        let options = EngineOptions { me, cores, seed };
+        let mut worker = SimWorker {
+            engine: Engine::new(options, self.now_at(index), session, data, observer),
             disk,
+            completed: Vec::new(),
             connections: 0,
-        }
+        };
+        worker.prepare();
+        worker
     }
 
-    /// One turn of a process that is not frozen.
+    /// The engine of a core, set to its node's current time. `None` while the node is down.
+    pub(super) fn engine(
+        &mut self,
+        node: usize,
+        core: CoreId,
+    ) -> Option<&mut Engine<OmittingObserver>> {
+        let now = self.now_at(node);
+        let engine = &mut self.processes[node].as_mut()?.at(core).engine;
+        engine.set_time(now);
+        Some(engine)
+    }
+
+    /// One turn of every core of a process that is not frozen, in the order of the production worker: disk, clients, slot table and peers, what
+    /// is due, then the output.
     pub(super) fn run(&mut self, node: usize) {
         self.hear_strays(node);
         if !self.is_running(node) {
             return;
+        }
+        let now = self.now_at(node);
+        for worker in &mut self.processes[node].as_mut().expect("it runs").workers {
+            worker.engine.set_time(now);
+            worker.receive_from_disk();
+            worker.engine.handle_queued();
         }
         self.attend(node);
         self.dial(node);
         for from in 0..self.processes.len() {
             self.hear_node(from, node);
         }
-        let now = self.now_at(node);
         for core in self.cores_of(node) {
-            let process = self.processes[node].as_mut().expect("it runs");
-            let (mut said, mut wanted, mut heard) = (Vec::new(), Vec::new(), Hearing::new());
-            let machines = process.at(core);
-            machines.data.handle_timeout(now, &mut said);
-            machines.session.handle_timeout(now, &mut wanted);
-            self.perform_data(node, core, said, &mut heard);
-            self.perform_session(node, core, wanted, &mut heard);
-            self.hear_all(node, heard);
+            let worker = self.processes[node].as_mut().expect("it runs").at(core);
+            worker.engine.settle();
+            worker.engine.handle_due();
+            worker.submit_to_disk();
+            self.perform(node, core);
         }
     }
 
@@ -181,7 +228,7 @@ impl World {
             (0..self.processes.len()).for_each(|other| self.cut(node, other));
         }
         let process = self.processes[node].as_mut().expect("it runs");
-        let renewed = process.member.look_after(now).map(index_of);
+        let renewed = process.member.look_after(now).map(node_index);
         let (id, incarnation) = (process.member.me.id, process.life().0);
         let news = process.member.news();
         if let Some(leader) = renewed.filter(|&leader| !self.is_held(node, leader))
@@ -194,66 +241,29 @@ impl World {
         }
     }
 
-    /// `Driver::follow` and `Machines::follow` of `roles/src`, on all cores.
+    /// Installs a slot table on all cores.
     fn follow(&mut self, node: usize, table: &Arc<Table>) {
         self.tell(|| format!("n{} learns table {}", node + 1, table.epoch().number));
         self.keep_links(node, table);
         self.level_early(node, table);
         let told = self.as_told(table);
-        let (tables, now) = (self.tables, self.now_at(node));
         let process = self.processes[node].as_mut().expect("it runs");
         let life = process.life();
         let former = process.follows.replace((Arc::clone(table), life));
         self.has_lived_anew |= former.as_ref().is_some_and(|(_, former)| *former != life);
         for core in self.cores_of(node) {
-            let process = self.processes[node].as_mut().expect("it runs");
-            let cores = process.member.me.weight;
-            let machines = process.at(core);
-            let Some((_, former)) = former else {
-                let me = member(id_of(node), core);
-                let place = data::Place {
-                    me,
-                    incarnation: life,
-                    cores,
-                };
-                let (mut said, mut wanted, mut heard) = (Vec::new(), Vec::new(), Hearing::new());
-                machines.data.join(now, place, Arc::clone(&told), &mut said);
-                machines
-                    .session
-                    .join(now, tables, Arc::clone(&told), &mut wanted);
-                self.perform_data(node, core, said, &mut heard);
-                self.perform_session(node, core, wanted, &mut heard);
-                self.hear_all(node, heard);
-                continue;
-            };
-            if former != life {
-                machines.data.live_anew(life);
-                if self.omitted != Some(Omitted::DeclaredAnew) {
-                    machines.session.live_anew(life);
-                }
+            let engine = self.engine(node, core).expect("it runs");
+            engine.observer.first_incarnation.get_or_insert(life);
+            engine.install_table(life, &told);
+            if former.is_some() {
+                self.declare_for_all(node, core, table);
+                self.end_graces(node, core);
             }
-            self.hear(
-                node,
-                core,
-                Heard::Data(data::Event::Table(Arc::clone(&told))),
-            );
-            self.declare_for_all(node, core, table);
-            self.end_graces(node, core);
-            self.hear(
-                node,
-                core,
-                Heard::Session(session::Event::Table(Arc::clone(&told))),
-            );
         }
     }
 
-    /// Another node says something about a slot: it goes to the core of that.
+    /// Passes a peer's message to the core of its slot.
     pub(super) fn hear_parcel(&mut self, node: usize, from: NodeId, mut parcel: Box<Parcel>) {
-        match &mut parcel.content {
-            Content::Declare(declare) => self.leave_out(declare),
-            Content::ToData(said) => self.leave_out_of_word(said),
-            _ => {}
-        }
         self.confuse_lives(node, from, &mut parcel);
         if self.is_answered_by_former(node, from, &parcel) {
             return;
@@ -265,126 +275,68 @@ impl World {
             return;
         }
         let core = parcel.slot.core(process.member.me.weight);
-        let heard = match parcel.content.is_for_session() {
-            true => Heard::Session(session::Event::FromNode { node: from, parcel }),
-            false => Heard::Data(data::Event::FromNode { node: from, parcel }),
-        };
-        self.hear(node, core, heard);
-    }
-
-    pub(super) fn hear(&mut self, node: usize, core: CoreId, heard: Heard) {
-        self.hear_all(node, [(core, heard)].into());
-    }
-
-    fn hear_all(&mut self, node: usize, mut heard: Hearing) {
-        let now = self.now_at(node);
-        while let Some((core, next)) = heard.pop_front() {
-            self.tell(|| match &next {
-                Heard::Session(event) => format!("n{} {core:?} session hears {event:?}", node + 1),
-                Heard::Data(event) => format!("n{} {core:?} data hears {event:?}", node + 1),
-            });
-            let Some(process) = &mut self.processes[node] else {
-                return;
-            };
-            match next {
-                Heard::Session(event) => {
-                    let mut out = Vec::new();
-                    process.at(core).session.handle(now, event, &mut out);
-                    self.perform_session(node, core, out, &mut heard);
-                }
-                Heard::Data(event) => {
-                    let mut out = Vec::new();
-                    process.at(core).data.handle(now, event, &mut out);
-                    self.perform_data(node, core, out, &mut heard);
-                }
-            }
+        if let Some(engine) = self.engine(node, core) {
+            engine.on_peer_message(from, parcel);
         }
     }
 
-    fn perform_data(
-        &mut self,
-        node: usize,
-        core: CoreId,
-        out: Vec<data::Effect>,
-        heard: &mut Hearing,
-    ) {
-        for effect in out {
+    /// Queues an event for the session of a core, unless the node is down.
+    pub(super) fn enqueue(&mut self, node: usize, core: CoreId, event: session::Event) {
+        if let Some(engine) = self.engine(node, core) {
+            engine.enqueue(event);
+        }
+    }
+
+    /// Gives the shard of a core an event that only an omitted rule produces.
+    pub(super) fn inject(&mut self, node: usize, core: CoreId, event: data::Event) {
+        if let Some(engine) = self.engine(node, core) {
+            engine.handle_data_event(event);
+        }
+    }
+
+    /// Carries out the output of a core's engine.
+    fn perform(&mut self, node: usize, core: CoreId) {
+        let output = std::mem::take(&mut self.engine(node, core).expect("it runs").output);
+        let has_admin_effects = !output.federation.is_empty() || !output.taken_offline.is_empty();
+        assert!(!has_admin_effects, "no operator acts on clients");
+        for effect in output.clients {
             match effect {
-                data::Effect::ToSession { message, .. } => {
-                    heard.push_back((core, Heard::Session(session::Event::FromData(message))));
-                }
-                data::Effect::ToNode { node: to, parcel } => {
-                    let forged = self.forged(to, &parcel).map(Heard::Data);
-                    heard.extend(forged.map(|forged| (core, forged)));
-                    self.send(node, core, index_of(to), &parcel);
-                }
-                data::Effect::ToMeta(_) if self.is_lost_in_storm() => {}
-                data::Effect::ToMeta(report) => {
-                    let process = self.processes[node].as_mut().expect("it speaks");
-                    process.member.reports.add(report);
-                }
-                data::Effect::Report(_) => {}
-                data::Effect::Disk { lane, operation } => {
-                    let process = self.processes[node].as_mut().expect("it writes");
-                    let done = journals::perform(&mut process.at(core).disk, lane, operation);
-                    heard.push_back((core, Heard::Data(done)));
-                }
-            }
-        }
-    }
-
-    fn perform_session(
-        &mut self,
-        node: usize,
-        core: CoreId,
-        out: Vec<session::Effect>,
-        heard: &mut Hearing,
-    ) {
-        let session = member(id_of(node), core);
-        for effect in out {
-            let event = match effect {
-                session::Effect::Answer {
+                ClientEffect::Answer {
                     connect_id,
                     reply_to,
                     answer,
-                } => {
-                    self.on_answer(node, connect_id, (reply_to, answer));
-                    continue;
-                }
-                session::Effect::Push {
+                } => self.on_answer(node, connect_id, reply_to, &answer),
+                ClientEffect::Push {
                     connect_id,
                     request_id,
                 } => {
-                    let acknowledged = self.push(node, connect_id, request_id);
-                    let acknowledged = acknowledged.into_iter().flatten();
-                    heard.extend(acknowledged.map(|event| (core, Heard::Session(event))));
-                    continue;
-                }
-                session::Effect::ToNode { node: to, parcel } => {
-                    self.send(node, core, index_of(to), &parcel);
-                    continue;
-                }
-                session::Effect::ToCore { core: to, message } => {
-                    let event = session::Event::FromCore { core, message };
-                    heard.push_back((to, Heard::Session(event)));
-                    continue;
-                }
-                session::Effect::ToData { mut message, .. } => {
-                    self.leave_out_of_word(&mut message);
-                    data::Event::FromSession { session, message }
-                }
-                session::Effect::Declare { slot, mut declare } => {
-                    self.leave_out(&mut declare);
-                    data::Event::Declared {
-                        session,
-                        slot,
-                        declare,
+                    for event in self
+                        .push(node, connect_id, request_id)
+                        .into_iter()
+                        .flatten()
+                    {
+                        self.enqueue(node, core, event);
                     }
                 }
-                session::Effect::HoldGraces(is_on) => data::Event::HoldGraces(is_on),
-                effect => unreachable!("no operator: {effect:?}"),
-            };
-            heard.push_back((core, Heard::Data(event)));
+                ClientEffect::Resume(_) | ClientEffect::Close(_) => {
+                    panic!("no connection is parked or closed here: {effect:?}")
+                }
+            }
+        }
+        for (to, message) in output.cores {
+            self.enqueue(node, to, session::Event::FromCore { core, message });
+        }
+        for report in output.owner_reports {
+            if !self.is_lost_in_storm() {
+                let process = self.processes[node].as_mut().expect("it runs");
+                process.member.reports.add(report);
+            }
+        }
+        for (to, parcel) in output.peers {
+            if let Some(forged) = self.forged(to, &parcel) {
+                self.inject(node, core, forged);
+            }
+            self.send(node, core, node_index(to), &parcel);
         }
     }
 }

@@ -12,9 +12,10 @@ use rollcall_core::session::{self, EndedBy, Session};
 
 use super::clients::{Wire, subscription, word_of};
 use super::meta::SLOTS;
-use super::nodes::{SERVICES, World, id_of, index_of};
-use super::processes::{Heard, Process};
+use super::nodes::{SERVICES, World};
+use super::processes::Process;
 use super::rules::List;
+use crate::world::{node_id, node_index};
 
 /// Where all clients come from.
 pub(super) const CLIENTS_AT: SocketAddr =
@@ -63,11 +64,11 @@ impl World {
         let process = process.filter(|it| it.follows.is_some() && it.member.me.roles.session)?;
         let core = process.some_core(number);
         let stamp = process.stamp(wall_ms);
-        let machines = process.at(core);
-        machines.connections += 1;
+        let worker = process.at(core);
+        worker.connections += 1;
         let connect_id = ConnectId {
             core,
-            slot: machines.connections,
+            slot: worker.connections,
             generation: 1,
         };
         let wire = Wire {
@@ -81,13 +82,13 @@ impl World {
             peer: CLIENTS_AT,
             local: SocketAddr::from(([127, 0, 0, 1], 9600)),
         };
-        self.hear(node, core, Heard::Session(opened));
+        self.enqueue(node, core, opened);
         Some(wire)
     }
 
     pub(super) fn ask(&mut self, wire: Wire, request_id: u32, request: Request) {
         let asked = asked(wire.connect_id, request_id, request);
-        self.hear(wire.node, wire.connect_id.core, Heard::Session(asked));
+        self.enqueue(wire.node, wire.connect_id.core, asked);
     }
 
     pub(super) fn send_requests(&mut self) {
@@ -112,7 +113,7 @@ impl World {
                 connect_id: wire.connect_id,
                 ended_by: EndedBy::Peer,
             };
-            self.hear(wire.node, wire.connect_id.core, Heard::Session(closed));
+            self.enqueue(wire.node, wire.connect_id.core, closed);
         }
     }
 
@@ -120,7 +121,8 @@ impl World {
         &mut self,
         node: usize,
         connect_id: ConnectId,
-        (reply_to, answer): (ReplyTo, Answer),
+        reply_to: ReplyTo,
+        answer: &Answer,
     ) {
         // Who is refused asks again, and so does who has waited for too long.
         let is_late = !self.calm && self.random.chance(50);
@@ -140,7 +142,7 @@ impl World {
         for client in &mut self.clients {
             if client.wire.is_some_and(is_here) {
                 let now = self.now.monotonic;
-                client.on_answer(now, (reply_to, &answer), &newest);
+                client.on_answer(now, (reply_to, answer), &newest);
             }
         }
     }
@@ -149,19 +151,20 @@ impl World {
     /// for gone: then its clients are, too, whatever it tells them.
     fn newest(&self, id: &DataInfoId, node: usize) -> Option<(i64, Counter)> {
         let table = self.meta.table()?;
-        table.session(id_of(node))?;
+        table.session(node_id(node))?;
         let row = table.row(SLOTS.slot_of(id.ring_hash()));
-        if row.first_replica.is_none() && index_of(row.owner) == node {
+        if row.first_replica.is_none() && node_index(row.owner) == node {
             return None;
         }
-        let owner = self.processes[index_of(row.owner)].as_ref()?;
+        let owner = self.processes[node_index(row.owner)].as_ref()?;
         let has_it = |process: &Process| {
-            let mut cores = process.machines.iter();
-            cores.any(|core| core.data.datum(id).is_some())
+            let mut cores = process.workers.iter();
+            cores.any(|core| core.engine.data().datum(id).is_some())
         };
         let processes = self.processes.iter().flatten();
-        let cores = processes.flat_map(|process| &process.machines);
-        let versions = cores.filter_map(|core| Some(core.data.datum(id)?.version().wire()));
+        let cores = processes.flat_map(|process| &process.workers);
+        let versions =
+            cores.filter_map(|core| Some(core.engine.data().datum(id)?.version().wire()));
         let newest = versions.max().filter(|_| has_it(owner))?;
         Some((newest, row.counter))
     }
@@ -174,7 +177,7 @@ impl World {
         request_id: u32,
     ) -> Option<[session::Event; 2]> {
         let process = self.processes[node].as_mut().expect("it pushes");
-        let session = &mut process.at(connect_id.core).session;
+        let session = process.at(connect_id.core).engine.session();
         let (bytes, heard) = written(session, connect_id, request_id)?;
         let is_here = |wire: Wire| (wire.node, wire.connect_id) == (node, connect_id);
         if let Some(there) = &mut self.elsewhere

@@ -1,0 +1,317 @@
+//! The observer of a simulated core. It records every version of the core's services, and plants the bugs that sit between a session and an owner.
+//!
+//! It runs inside the engine and cannot reach the world, so it keeps a log that the world reads before it carries out the engine's output.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rollcall_core::cluster::exchange::{Change, ToData, ToSession, Token};
+use rollcall_core::cluster::peer_message::Content;
+use rollcall_core::data::{self, Data};
+use rollcall_core::engine::Observer;
+use rollcall_core::machine::{Instant, Now};
+use rollcall_core::model::names::{DataInfoId, Member, RegisterId};
+use rollcall_core::model::publisher::{Order, Publisher};
+use rollcall_core::model::version::DatumVersion;
+
+use crate::invariants::OwnerState;
+use crate::planted::Planted;
+use crate::random::Random;
+
+/// Marks a registration that a planted bug delivers again, so that it is not tampered with twice.
+const REPLAYED: Token = Token(u64::MAX);
+
+/// An entry of the observer's log.
+pub(crate) enum Observation {
+    /// The state of a service, by its number, after a step of its owner.
+    State(usize, OwnerState),
+    /// A message of the owner to the local session, for the trace.
+    Trace(String),
+    /// A message about this service reached a core that does not own it.
+    Misrouted(DataInfoId),
+    /// A planted bug confirms a registration to this session without the owner having seen it.
+    ForgedDone(Member, Token),
+}
+
+/// Watches the shard of one core.
+pub(crate) struct ShardObserver {
+    me: Member,
+    /// The services that this core owns, with their numbers.
+    owned: Vec<(usize, DataInfoId)>,
+    /// The only service that the current step can change, if it is about one.
+    current: Option<DataInfoId>,
+    is_traced: bool,
+    pub(crate) log: Vec<Observation>,
+    planted: Option<Planted>,
+    random: Random,
+    /// The latest registration under each id.
+    puts: BTreeMap<(DataInfoId, RegisterId), Arc<Publisher>>,
+    /// Old registrations to deliver again, and when.
+    pub(crate) replays: Vec<(Instant, data::Event)>,
+    /// The start version of the notices that were dropped, by receiver.
+    dropped: BTreeMap<(Member, DataInfoId), DatumVersion>,
+    /// The latest snapshot sent to each session.
+    snapshots: BTreeMap<(Member, DataInfoId), Vec<Arc<Publisher>>>,
+}
+
+impl Observer for ShardObserver {
+    fn on_data_event(&mut self, now: Now, data: &Data, event: &mut data::Event) -> bool {
+        let (session, message) = match event {
+            data::Event::FromSession { session, message } => (*session, message),
+            data::Event::FromNode { node, parcel } => match &mut parcel.content {
+                Content::ToData(message) => (
+                    Member {
+                        node: *node,
+                        ..self.me
+                    },
+                    message,
+                ),
+                _ => return true,
+            },
+            _ => return true,
+        };
+        let id = message.data_info_id().clone();
+        if self.owned.iter().all(|(_, owned)| *owned != id) {
+            self.log.push(Observation::Misrouted(id.clone()));
+        }
+        let is_kept = self.tamper_with_request(now, data, session, message);
+        self.current = is_kept.then_some(id);
+        is_kept
+    }
+
+    fn after_data_step(&mut self, data: &Data) {
+        let current = self.current.take();
+        for (service, id) in &self.owned {
+            if current.as_ref().is_none_or(|current| current == id)
+                && data.is_complete(id)
+                && let Some(datum) = data.datum(id)
+            {
+                self.log
+                    .push(Observation::State(*service, OwnerState::of(datum)));
+            }
+        }
+    }
+
+    fn on_data_effect(&mut self, _now: Now, effect: &mut data::Effect) -> bool {
+        match effect {
+            data::Effect::ToSession { session, message } => {
+                if self.is_traced {
+                    self.log.push(Observation::Trace(format!(
+                        "{:?} to {session:?} {message:?}",
+                        self.me
+                    )));
+                }
+                self.tamper_with_response(*session, message)
+            }
+            data::Effect::ToNode { node, parcel } => match &mut parcel.content {
+                Content::ToSession(message) => self.tamper_with_response(
+                    Member {
+                        node: *node,
+                        ..self.me
+                    },
+                    message,
+                ),
+                _ => true,
+            },
+            _ => true,
+        }
+    }
+}
+
+impl ShardObserver {
+    pub(crate) fn new(
+        me: Member,
+        owned: Vec<(usize, DataInfoId)>,
+        planted: Option<Planted>,
+        random: Random,
+        is_traced: bool,
+    ) -> Self {
+        Self {
+            me,
+            owned,
+            current: None,
+            is_traced,
+            log: Vec::new(),
+            planted,
+            random,
+            puts: BTreeMap::new(),
+            replays: Vec::new(),
+            dropped: BTreeMap::new(),
+            snapshots: BTreeMap::new(),
+        }
+    }
+
+    /// Applies the planted bug to a message for the owner. Returns false to drop the message.
+    fn tamper_with_request(
+        &mut self,
+        now: Now,
+        data: &Data,
+        session: Member,
+        message: &mut ToData,
+    ) -> bool {
+        match message {
+            ToData::Put {
+                data_info_id,
+                publisher,
+                token,
+            } if *token != REPLAYED => {
+                let is_dropped = match self.planted {
+                    Some(Planted::AnsweredWithoutOwner) => self.random.chance(50),
+                    Some(Planted::EqualVersionIgnored) => {
+                        has_equal_version(data, data_info_id, publisher)
+                    }
+                    _ => false,
+                };
+                if is_dropped {
+                    self.log.push(Observation::ForgedDone(session, *token));
+                    return false;
+                }
+                let key = (data_info_id.clone(), publisher.register_id.clone());
+                let previous = self.puts.insert(key, Arc::clone(publisher));
+                if self.planted == Some(Planted::DuplicateAppliedTwice)
+                    && let Some(previous) = previous
+                    && previous.order.version < publisher.order.version
+                {
+                    self.replay_later(
+                        now,
+                        session,
+                        data_info_id,
+                        &previous,
+                        publisher.order.version,
+                    );
+                }
+            }
+            ToData::Remove {
+                data_info_id,
+                register_id,
+                removal,
+                ..
+            } => match self.planted {
+                Some(Planted::TombstoneForbidsTooMuch) => {
+                    removal.order.timestamp = i64::MAX;
+                    removal.order.stamp = 1 << 62;
+                }
+                Some(Planted::SuccessorForgotten) => removal.successor = None,
+                Some(Planted::TombstoneMissing) => {
+                    let key = (data_info_id.clone(), register_id.clone());
+                    if let Some(previous) = self.puts.get(&key).cloned() {
+                        let version = previous.order.version + 5;
+                        self.replay_later(now, session, data_info_id, &previous, version);
+                    }
+                }
+                _ => {}
+            },
+            _ => {}
+        }
+        true
+    }
+
+    /// Schedules an old registration for delivery under a version that lets it win.
+    fn replay_later(
+        &mut self,
+        now: Now,
+        session: Member,
+        data_info_id: &DataInfoId,
+        old: &Publisher,
+        version: i64,
+    ) {
+        let publisher = Publisher {
+            register_id: old.register_id.clone(),
+            holder: old.holder,
+            order: Order {
+                version,
+                stamp: u64::MAX,
+                ..old.order
+            },
+            zone: old.zone.clone(),
+            app: old.app.clone(),
+            address: old.address,
+            registered_ms: old.registered_ms,
+            boxes: old.boxes.clone(),
+        };
+        let message = ToData::Put {
+            data_info_id: data_info_id.clone(),
+            publisher: Arc::new(publisher),
+            token: REPLAYED,
+        };
+        let at = now.monotonic + Duration::from_millis(200);
+        self.replays
+            .push((at, data::Event::FromSession { session, message }));
+    }
+
+    /// Applies the planted bug to a message for a session. Returns false to drop the message.
+    fn tamper_with_response(&mut self, session: Member, message: &mut ToSession) -> bool {
+        let Some(bug) = self.planted else {
+            return true;
+        };
+        match (bug, &mut *message) {
+            (Planted::TombstoneForbidsTooMuch, ToSession::Done { refused, .. }) => *refused = None,
+            (
+                Planted::SnapshotAnsweredLate,
+                ToSession::Snapshot {
+                    data_info_id,
+                    publishers,
+                    ..
+                },
+            ) => {
+                self.snapshots
+                    .insert((session, data_info_id.clone()), publishers.clone());
+            }
+            (
+                Planted::SnapshotAnsweredLate,
+                ToSession::Notice {
+                    data_info_id, to, ..
+                },
+            ) => {
+                if self.random.chance(100)
+                    && let Some(publishers) = self.snapshots.get(&(session, data_info_id.clone()))
+                {
+                    *message = ToSession::Snapshot {
+                        data_info_id: data_info_id.clone(),
+                        version: *to,
+                        publishers: publishers.clone(),
+                    };
+                }
+            }
+            (
+                Planted::LostNoticeUnnoticed,
+                ToSession::Notice {
+                    data_info_id, from, ..
+                },
+            ) => {
+                let key = (session, data_info_id.clone());
+                if self.random.chance(200) {
+                    self.dropped.entry(key).or_insert(*from);
+                    return false;
+                }
+                *from = self.dropped.remove(&key).unwrap_or(*from);
+            }
+            (Planted::PushWithoutOnePublisher, ToSession::Notice { changes, .. }) => {
+                let is_put = |change: &Change| matches!(change, Change::Put(_));
+                if self.random.chance(200)
+                    && let Some(index) = changes.iter().position(is_put)
+                {
+                    let mut rest = changes.to_vec();
+                    rest.remove(index);
+                    *changes = rest.into();
+                }
+            }
+            (Planted::NoticeNeverSent, ToSession::Notice { .. }) => {
+                return !self.random.chance(100);
+            }
+            _ => {}
+        }
+        true
+    }
+}
+
+/// Whether the owner has this registration in the same version from another connection.
+fn has_equal_version(data: &Data, id: &DataInfoId, publisher: &Publisher) -> bool {
+    let held = data
+        .datum(id)
+        .and_then(|datum| datum.find(&publisher.register_id));
+    held.is_some_and(|held| {
+        held.holder != publisher.holder && held.order.version == publisher.order.version
+    })
+}
