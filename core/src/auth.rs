@@ -80,9 +80,12 @@ impl Key {
 
     /// What it may do on the ports of operators.
     pub fn power(&self) -> Power {
-        let of_old = || match self.operates {
-            true => Power::Administer,
-            false => Power::Nothing,
+        let of_old = || {
+            if self.operates {
+                Power::Administer
+            } else {
+                Power::Nothing
+            }
         };
         self.power.unwrap_or_else(of_old)
     }
@@ -241,10 +244,12 @@ impl Keys {
     /// What `who` can do no more that `former` keys let it do.
     pub fn loss(&self, former: &Self, who: Option<&str>) -> Loss {
         let (now, before) = (self.rights_of(who), former.rights_of(who));
-        match now.allows_all_of(&before) {
-            true => Loss::Nothing,
-            false if now.publish.is_empty() => Loss::Publishing,
-            false => Loss::Something,
+        if now.allows_all_of(&before) {
+            Loss::Nothing
+        } else if now.publish.is_empty() {
+            Loss::Publishing
+        } else {
+            Loss::Something
         }
     }
 

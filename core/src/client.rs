@@ -16,7 +16,6 @@ mod servers;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::fmt;
 use std::time::Duration;
 
 use crate::auth::Signer;
@@ -111,27 +110,14 @@ pub enum Heard {
 }
 
 /// What a server says that makes no sense.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Nonsense {
     /// A message that is none.
-    Message(MessageError),
+    #[error(transparent)]
+    Message(#[from] MessageError),
     /// A list without a version.
+    #[error("the server pushed a provider list without a version")]
     NoVersion,
-}
-
-impl fmt::Display for Nonsense {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Message(error) => error.fmt(f),
-            Self::NoVersion => f.write_str("the server pushed a provider list without a version"),
-        }
-    }
-}
-
-impl From<MessageError> for Nonsense {
-    fn from(error: MessageError) -> Self {
-        Self::Message(error)
-    }
 }
 
 impl Client {
@@ -240,7 +226,7 @@ impl Client {
                 continue;
             };
             self.requests = self.requests.wrapping_add(1);
-            standing.write(&self.who, &registration, (now.wall_ms, self.requests), out);
+            standing.write(&self.who, &registration, now.wall_ms, self.requests, out);
             line.has_asked(now.monotonic, self.requests, registration, standing);
         }
         Ok(())
@@ -390,10 +376,12 @@ impl Answer {
         }
         let response = RegisterResponse::decode(frame.content)?;
         let why = response.message.unwrap_or_default().into_owned();
-        Ok(match response.success {
-            true if response.refused => Self::Refused(why),
-            true if response.version == version => Self::Taken,
-            _ => Self::NotTaken(why),
+        Ok(if response.success && response.refused {
+            Self::Refused(why)
+        } else if response.success && response.version == version {
+            Self::Taken
+        } else {
+            Self::NotTaken(why)
         })
     }
 }

@@ -14,10 +14,10 @@ pub mod founding;
 pub mod leases;
 pub mod planner;
 pub mod reports;
+mod service_settings;
 pub mod state;
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -257,9 +257,10 @@ pub enum Effect {
 }
 
 /// Why a command was not taken; the state is as before.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     /// The value held is as new or newer.
+    #[error("version {given} is not newer than {held}")]
     NotNewer {
         /// The version held.
         held: i64,
@@ -267,52 +268,30 @@ pub enum Refusal {
         given: i64,
     },
     /// There are as many values as may be.
+    #[error("the limit of {limit} stored values is reached")]
     TooManyValues {
         /// How many may be.
         limit: usize,
     },
     /// The values together would be too long.
+    #[error("the stored values would exceed the limit of {limit} bytes")]
     TooManyBytes {
         /// How long they may be.
         limit: usize,
     },
     /// A list of addresses would be too long.
+    #[error("the list would exceed the limit of {limit} addresses")]
     TooManyAddresses {
         /// How long it may be.
         limit: usize,
     },
     /// Settings of the registry are changed by their own commands.
+    #[error("{data_info_id} is a reserved setting: change it through its own endpoint")]
     Reserved {
         /// The setting.
         data_info_id: DataInfoId,
     },
     /// Sessions are stopped only while pushing is stopped, so that clients do not see each other go.
+    #[error("pushes are still enabled: stop pushing first")]
     NotStopped,
 }
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotNewer { held, given } => write!(f, "version {given} is not newer than {held}"),
-            Self::TooManyValues { limit } => {
-                write!(f, "the limit of {limit} stored values is reached")
-            }
-            Self::TooManyBytes { limit } => write!(
-                f,
-                "the stored values would exceed the limit of {limit} bytes"
-            ),
-            Self::TooManyAddresses { limit } => {
-                write!(f, "the list would exceed the limit of {limit} addresses")
-            }
-            Self::Reserved { data_info_id } => {
-                write!(
-                    f,
-                    "{data_info_id} is a reserved setting: change it through its own endpoint"
-                )
-            }
-            Self::NotStopped => f.write_str("pushes are still enabled: stop pushing first"),
-        }
-    }
-}
-
-impl std::error::Error for Refusal {}

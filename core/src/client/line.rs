@@ -1,7 +1,6 @@
 //! A connection of a client to a server: what that was told, what it has yet to answer, and whether it lives.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::ops::Bound;
 use std::time::Duration;
 
@@ -43,14 +42,9 @@ pub(super) struct Asked {
 }
 
 /// A server gives no sign of life any more.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the server does not answer heartbeats")]
 pub struct Silent;
-
-impl fmt::Display for Silent {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the server does not answer heartbeats")
-    }
-}
 
 impl Line {
     pub(super) fn new(number: u32, beats_at: Instant) -> Self {
@@ -193,13 +187,14 @@ impl Line {
         standing: &mut Standing,
     ) {
         let is_under_way = matches!(standing.phase, Phase::Due | Phase::Asked);
-        let has_its_turn = match standing.connection == self.number {
-            true => is_under_way,
-            false => match &self.told_up_to {
+        let has_its_turn = if standing.connection == self.number {
+            is_under_way
+        } else {
+            match &self.told_up_to {
                 Told::Nothing => true,
                 Told::UpTo(last) => *last < registration,
                 Told::Everything => false,
-            },
+            }
         };
         if !has_its_turn {
             self.say_at(now, registration, standing);

@@ -131,7 +131,8 @@ impl Standing {
         &self,
         who: &Identity,
         registration: &Registration,
-        (now_ms, request): (u64, u32),
+        now_ms: u64,
+        request: u32,
         out: &mut Vec<u8>,
     ) {
         let service = registration.service();

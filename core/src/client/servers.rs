@@ -38,9 +38,10 @@ impl Servers {
         let known = self.known.iter().map(|server| &**server);
         let others = known.filter(|server| Some(*server) != self.last.as_deref());
         let others: Vec<_> = others.collect();
-        let choice = match others.is_empty() {
-            true => self.known.first()?,
-            false => others[(random % others.len() as u64) as usize],
+        let choice = if others.is_empty() {
+            self.known.first()?
+        } else {
+            others[(random % others.len() as u64) as usize]
         };
         self.last = Some(choice.into());
         self.last.as_deref()

@@ -57,21 +57,22 @@ impl Fence<'_> {
         if parcel.counter < row.counter {
             return Verdict::Refused;
         }
-        match () {
-            () if is_alive && parcel.counter == row.counter && row.owner == self.me => {
-                Verdict::Taken
-            }
-            () if self.is_behind(parcel) => Verdict::Held,
-            () => Verdict::Refused,
+        if is_alive && parcel.counter == row.counter && row.owner == self.me {
+            Verdict::Taken
+        } else if self.is_behind(parcel) {
+            Verdict::Held
+        } else {
+            Verdict::Refused
         }
     }
 
     /// They are about many slots: of use only where both sides know the same table.
     fn about_digests(&self, from: NodeId, parcel: &Parcel) -> Verdict {
         let is_alive = self.table.session(from) == Some(parcel.incarnation);
-        match is_alive && parcel.epoch == self.table.epoch() {
-            true => Verdict::Taken,
-            false => Verdict::Dropped,
+        if is_alive && parcel.epoch == self.table.epoch() {
+            Verdict::Taken
+        } else {
+            Verdict::Dropped
         }
     }
 
@@ -79,10 +80,12 @@ impl Fence<'_> {
         if parcel.incarnation != self.incarnation || parcel.counter < row.counter {
             return Verdict::Dropped;
         }
-        match parcel.counter == row.counter && from == row.owner {
-            true => Verdict::Taken,
-            false if self.is_behind(parcel) => Verdict::Held,
-            false => Verdict::Dropped,
+        if parcel.counter == row.counter && from == row.owner {
+            Verdict::Taken
+        } else if self.is_behind(parcel) {
+            Verdict::Held
+        } else {
+            Verdict::Dropped
         }
     }
 
@@ -113,10 +116,12 @@ impl Fence<'_> {
 
     /// What does not count may do so by a newer table.
     fn taken_if(&self, counts: bool, row: &Row, parcel: &Parcel) -> Verdict {
-        match counts {
-            true => Verdict::Taken,
-            false if parcel.counter >= row.counter && self.is_behind(parcel) => Verdict::Held,
-            false => Verdict::Dropped,
+        if counts {
+            Verdict::Taken
+        } else if parcel.counter >= row.counter && self.is_behind(parcel) {
+            Verdict::Held
+        } else {
+            Verdict::Dropped
         }
     }
 

@@ -16,8 +16,11 @@ mod change;
 pub mod plan;
 mod table;
 
-pub use change::{Change, Complete, Level};
-pub use table::{Counter, Epoch, Follower, Keeper, Kept, Node, NodeState, Row, SessionNode, Table};
+pub use change::{Change, Complete, Level, OwnerReport};
+pub use table::{
+    Counter, Epoch, Follower, InvalidSlotTable, Keeper, Kept, Node, NodeState, Row, SessionNode,
+    Table,
+};
 
 /// One of the equal parts of all dataInfoIds, counted from 0.
 #[derive(
@@ -106,17 +109,21 @@ impl From<SlotCount> for u16 {
 }
 
 impl TryFrom<u16> for SlotCount {
-    type Error = String;
+    type Error = InvalidSlotCount;
 
-    fn try_from(count: u16) -> Result<Self, String> {
-        match count.is_power_of_two() && count > 1 {
-            true => Ok(Self::new(count)),
-            false => Err(format!(
-                "{count} slots: must be a power of two of 2 or more"
-            )),
+    fn try_from(count: u16) -> Result<Self, InvalidSlotCount> {
+        if count.is_power_of_two() && count > 1 {
+            Ok(Self::new(count))
+        } else {
+            Err(InvalidSlotCount(count))
         }
     }
 }
+
+/// A number of slots that is not a power of two of 2 or more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0} slots: must be a power of two of 2 or more")]
+pub struct InvalidSlotCount(u16);
 
 #[cfg(test)]
 mod tests {

@@ -120,10 +120,11 @@ fn surplus(census: &Census, wanting: &BTreeSet<NodeId>, me: NodeId) -> Option<f6
     let clients = || census.values().map(|&(_, clients)| clients);
     let (mine, fewest) = (census.get(&me)?.1 as f64, clients().min()? as f64);
     let average = clients().sum::<u64>() as f64 / census.len() as f64;
-    let given = match wanting.contains(&me) {
+    let given = if wanting.contains(&me) {
         // It is sent as many as the one that has fewest.
-        true => mine - fewest,
-        false => mine - average + (average - fewest) / (census.len() - wanting.len()) as f64,
+        mine - fewest
+    } else {
+        mine - average + (average - fewest) / (census.len() - wanting.len()) as f64
     };
     (given > 0.0).then(|| (given / mine).min(1.0))
 }
@@ -153,9 +154,12 @@ mod tests {
             .collect();
         let all: f64 = given.iter().sum();
         let (few, others) = (wanting.len(), clients.len() - wanting.len());
-        let gets = |me: usize| match wanting.contains(&NodeId(me as u64)) {
-            true => all / (few + 1) as f64,
-            false => all / (few + 1) as f64 / others as f64,
+        let gets = |me: usize| {
+            if wanting.contains(&NodeId(me as u64)) {
+                all / (few + 1) as f64
+            } else {
+                all / (few + 1) as f64 / others as f64
+            }
         };
         let after = |me: usize| (clients[me] as f64 - given[me] + gets(me)).round() as u64;
         (0..clients.len()).map(after).collect()

@@ -4,7 +4,6 @@
 //! same reason.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -99,48 +98,30 @@ pub enum Done {
 }
 
 /// Why a command was not taken; everything is as before.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ClusterRefusal {
     /// The cluster has begun, as another.
+    #[error("the cluster already exists, with id {:016x}", (.0).0)]
     Founded(ClusterId),
     /// The process was declared gone, or a later one of the node has joined.
+    #[error("incarnation {incarnation:016x} of this node was already marked as down")]
     Ended {
         /// Which.
         incarnation: u64,
     },
     /// There are as many nodes as may be.
+    #[error("the cluster has reached the limit of {limit} nodes")]
     TooManyNodes {
         /// How many may be.
         limit: usize,
     },
     /// What the operator wanted cannot be.
+    #[error(transparent)]
     Operators(Refusal),
     /// Operators have set something in the cluster: that counts.
+    #[error("the cluster already has admin settings")]
     NotEmpty,
 }
-
-impl fmt::Display for ClusterRefusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Founded(ClusterId(id)) => {
-                write!(f, "the cluster already exists, with id {id:016x}")
-            }
-            Self::Ended { incarnation } => {
-                write!(
-                    f,
-                    "incarnation {incarnation:016x} of this node was already marked as down"
-                )
-            }
-            Self::TooManyNodes { limit } => {
-                write!(f, "the cluster has reached the limit of {limit} nodes")
-            }
-            Self::Operators(refusal) => refusal.fmt(f),
-            Self::NotEmpty => f.write_str("the cluster already has admin settings"),
-        }
-    }
-}
-
-impl std::error::Error for ClusterRefusal {}
 
 /// What became of a command, the same at every holder.
 pub type Outcome = Result<Done, ClusterRefusal>;
@@ -291,9 +272,10 @@ impl ClusterState {
     fn change_slots(&mut self, change: &Change) -> Done {
         let epoch = self.next_epoch();
         let table = self.slots.as_mut();
-        match table.is_some_and(|table| table.apply(change, epoch)) {
-            true => self.changed(),
-            false => Done::Unchanged,
+        if table.is_some_and(|table| table.apply(change, epoch)) {
+            self.changed()
+        } else {
+            Done::Unchanged
         }
     }
 

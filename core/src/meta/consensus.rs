@@ -56,31 +56,18 @@ pub enum Leadership {
 }
 
 /// Why a proposal is not known to have a place.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum NotCommitted {
     /// Nobody leads, or nobody who can be reached: it has no place and will get none.
+    #[error("no Raft leader: a majority of the meta nodes must be up and reachable")]
     NoLeader,
     /// As many proposals as may be are under way: it has no place and will get none.
+    #[error("too many commands are in progress; retry later")]
     Busy,
     /// Whoever took it was lost before it answered: it may have a place, or get one.
+    #[error("the Raft leader was lost before it responded; the command may still be applied")]
     Unknown,
     /// This node cannot write its log: it has no place and will get none.
+    #[error("this meta node cannot write its Raft log")]
     Broken,
 }
-
-impl std::fmt::Display for NotCommitted {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Self::NoLeader => {
-                "no Raft leader: a majority of the meta nodes must be up and reachable"
-            }
-            Self::Busy => "too many commands are in progress; retry later",
-            Self::Unknown => {
-                "the Raft leader was lost before it responded; the command may still be applied"
-            }
-            Self::Broken => "this meta node cannot write its Raft log",
-        })
-    }
-}
-
-impl std::error::Error for NotCommitted {}

@@ -59,9 +59,10 @@ impl Planner {
         copies: usize,
         is_kept: bool,
     ) -> Vec<Change> {
-        let refill = match is_kept {
-            true => Refill::LastOnly,
-            false => self.refill(now),
+        let refill = if is_kept {
+            Refill::LastOnly
+        } else {
+            self.refill(now)
         };
         let is_calm = now.since(self.same_since) >= limits::NODES_CALM;
         let is_planned = self.last.is_some_and(|last| {
@@ -90,9 +91,10 @@ impl Planner {
     fn refill(&mut self, now: Instant) -> Refill {
         self.lost
             .retain(|_, since| now.since(*since) < limits::REFILL_AFTER);
-        match self.lost.is_empty() {
-            true => Refill::All,
-            false => Refill::Last,
+        if self.lost.is_empty() {
+            Refill::All
+        } else {
+            Refill::Last
         }
     }
 }

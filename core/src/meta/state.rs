@@ -409,11 +409,12 @@ fn check_not_reserved(id: &DataInfoId) -> Result<(), Refusal> {
     let is_switch = Switch::ALL
         .iter()
         .any(|switch| switch.data_info_id() == *id);
-    match is_switch || [Blacklist::data_info_id(), copies_id()].contains(id) {
-        true => Err(Refusal::Reserved {
+    if is_switch || [Blacklist::data_info_id(), copies_id()].contains(id) {
+        Err(Refusal::Reserved {
             data_info_id: id.clone(),
-        }),
-        false => Ok(()),
+        })
+    } else {
+        Ok(())
     }
 }
 

@@ -210,10 +210,7 @@ pub(crate) fn or_default<'a>(text: &'a str, default: &'a str) -> &'a str {
 
 /// The text, and nothing in place of the default.
 fn unless<'a>(text: &'a str, default: &str) -> &'a str {
-    match text == default {
-        true => "",
-        false => text,
-    }
+    if text == default { "" } else { text }
 }
 
 /// FNV-1a over the three parts with a separator that no UTF-8 text contains, then a finishing mix.

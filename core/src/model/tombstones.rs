@@ -157,7 +157,8 @@ impl Tombstones {
     }
 }
 
-fn name_bytes((data_info_id, register_id): &Grave) -> usize {
+fn name_bytes(key: &Grave) -> usize {
+    let (data_info_id, register_id) = key;
     data_info_id.len() + register_id.text_bytes()
 }
 

@@ -95,9 +95,10 @@ impl VersionClock {
     pub fn next_of(&mut self, ownership: u64, now: Now, clock_max: DatumVersion) -> DatumVersion {
         let by_clock = by_clock(now.wall_ms);
         let by_order = (self.highest | OWNERSHIP_MASK).saturating_add(1);
-        let next = match by_clock < clock_max.0 {
-            true => by_clock.max(by_order),
-            false => by_order,
+        let next = if by_clock < clock_max.0 {
+            by_clock.max(by_order)
+        } else {
+            by_order
         };
         self.highest = next | ownership & OWNERSHIP_MASK;
         DatumVersion(self.highest)

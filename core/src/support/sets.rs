@@ -170,9 +170,10 @@ mod tests {
             let item = random % 800;
             // More come in one half of the time, more go in the other.
             let goes = random >> 32 & 3 != 0;
-            match goes == (step / 1_000 % 2 == 0) {
-                true => assert_eq!(set.take(&item), expected.take(&item)),
-                false => assert_eq!(set.replace(item), expected.replace(item)),
+            if goes == (step / 1_000 % 2 == 0) {
+                assert_eq!(set.take(&item), expected.take(&item));
+            } else {
+                assert_eq!(set.replace(item), expected.replace(item));
             }
             assert_eq!(set.len(), expected.len());
             assert_eq!(set.get(&item), expected.get(&item));

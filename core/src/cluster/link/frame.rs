@@ -11,8 +11,6 @@
 //! ```
 //! All numbers are little-endian.
 
-use std::fmt;
-
 /// Bytes before the body.
 pub const HEAD_BYTES: usize = 20;
 
@@ -104,9 +102,10 @@ impl Kind {
 }
 
 /// Why bytes are no frame. The connection that brought them is of no use any more.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// Its body is longer than may be.
+    #[error("frame of {bytes} bytes: limit is {max}")]
     TooLong {
         /// Bytes that it says it has.
         bytes: usize,
@@ -114,28 +113,18 @@ pub enum FrameError {
         max: usize,
     },
     /// Its bytes are not those that were sent.
+    #[error("frame checksum mismatch")]
     Checksum,
     /// A kind that nobody knows.
+    #[error("unknown frame type {0}")]
     UnknownKind(u8),
     /// A kind that has no place here.
+    #[error("unexpected {} frame", .0.name())]
     Unexpected(Kind),
     /// A body that is not what its kind says.
+    #[error("malformed {} frame", .0.name())]
     Body(Kind),
 }
-
-impl fmt::Display for FrameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::TooLong { bytes, max } => write!(f, "frame of {bytes} bytes: limit is {max}"),
-            Self::Checksum => f.write_str("frame checksum mismatch"),
-            Self::UnknownKind(kind) => write!(f, "unknown frame type {kind}"),
-            Self::Unexpected(kind) => write!(f, "unexpected {} frame", kind.name()),
-            Self::Body(kind) => write!(f, "malformed {} frame", kind.name()),
-        }
-    }
-}
-
-impl std::error::Error for FrameError {}
 
 impl Frame<'_> {
     /// A frame without topic, number and body.

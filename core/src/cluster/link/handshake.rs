@@ -12,8 +12,6 @@
 //! nor what somebody between the two has changed proves anything. Who knows no secret learns the class of the refusal. Without a
 //! secret there are no proofs, and a side that has one takes nobody who has none.
 
-use std::fmt;
-
 use super::frame::{Frame, FrameError, Kind, Topic, decode};
 use super::hello::{Hello, Meant};
 use super::refusal::{Reason, Refusal, SecretFault};
@@ -53,21 +51,14 @@ pub struct Progress {
 }
 
 /// How a handshake failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failed {
     /// We will not have the other side.
+    #[error("refused: {0}")]
     Refused(Refusal),
     /// It will not have us.
+    #[error("refused by the peer: {0}")]
     RefusedByPeer(Reason),
-}
-
-impl fmt::Display for Failed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Refused(refusal) => write!(f, "refused: {refusal}"),
-            Self::RefusedByPeer(reason) => write!(f, "refused by the peer: {reason}"),
-        }
-    }
 }
 
 impl From<Refusal> for Failed {
@@ -317,8 +308,8 @@ impl Handshake {
                 && (*node != is.node || incarnation.is_some_and(|life| life != is.incarnation))
             {
                 return Err(Refusal::Peer {
-                    meant: meant.clone(),
-                    is: is.node,
+                    expected: meant.clone(),
+                    actual: is.node,
                     name: is.label(),
                     incarnation: is.incarnation,
                 });

@@ -8,11 +8,15 @@ use super::hello::{Identity, Meant, Protocols};
 use crate::model::names::NodeId;
 
 /// Why this node will not have the other.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// It does not speak as nodes do. It is told nothing.
+    #[error(transparent)]
     Rubbish(FrameError),
     /// No protocol is spoken by both.
+    #[error(
+        "the peer supports protocol versions {theirs}, this node {ours}: upgrade the older node"
+    )]
     Version {
         /// What it speaks.
         theirs: Protocols,
@@ -20,6 +24,9 @@ pub enum Refusal {
         ours: Protocols,
     },
     /// It belongs to a cluster of another name.
+    #[error(
+        "the peer belongs to cluster {theirs:?}, this node to {ours:?}: compare [cluster] name"
+    )]
     Cluster {
         /// The name it says.
         theirs: Box<str>,
@@ -27,8 +34,12 @@ pub enum Refusal {
         ours: Box<str>,
     },
     /// It did not prove that it knows the secret.
+    #[error(transparent)]
     Secret(SecretFault),
     /// Its cluster has the name of ours and was founded apart from it.
+    #[error(
+        "the peer's cluster (id {theirs:016x}) has the same name as this one (id {ours:016x}) but was created separately: one of the data directories comes from another cluster"
+    )]
     OtherFoundation {
         /// The id of its cluster.
         theirs: u64,
@@ -36,6 +47,9 @@ pub enum Refusal {
         ours: u64,
     },
     /// It decides by what was given up when the cluster was begun anew.
+    #[error(
+        "the peer is a meta node of cluster generation {theirs}, but the cluster is at generation {ours}: the peer must rejoin with an empty data directory"
+    )]
     OldGeneration {
         /// Its generation.
         theirs: u64,
@@ -43,6 +57,9 @@ pub enum Refusal {
         ours: u64,
     },
     /// We decide by what was given up when the cluster was begun anew.
+    #[error(
+        "the cluster was recovered as generation {theirs} without this meta node, which is at generation {ours}: this node must rejoin with an empty data directory"
+    )]
     LaterGeneration {
         /// Its generation.
         theirs: u64,
@@ -50,19 +67,22 @@ pub enum Refusal {
         ours: u64,
     },
     /// Not the node that was meant.
+    #[error("expected {expected}, but reached {name}, which is node {:016x} (incarnation {incarnation:016x})", .actual.0)]
     Peer {
         /// Who was meant.
-        meant: Meant,
+        expected: Meant,
         /// Who is there.
-        is: NodeId,
+        actual: NodeId,
         /// Its name and address.
         name: Box<str>,
         /// In which life.
         incarnation: u64,
     },
     /// We have dialled ourselves.
+    #[error("this node connected to itself")]
     Myself,
     /// It has the id of another node that lives: one of the two has a copy of the other's data directory.
+    #[error("{} and {} have the same node id {:016x}: one of them uses a copy of the other's data directory; remove the copy", .at[0], .at[1], .node.0)]
     Twin {
         /// The id.
         node: NodeId,
@@ -70,8 +90,10 @@ pub enum Refusal {
         at: [Box<str>; 2],
     },
     /// TLS with it did not come about.
+    #[error(transparent)]
     Tls(TlsFault),
     /// Its clock is too far from ours.
+    #[error("the peer's clock is {} this node's: synchronize both clocks", describe_skew(*.ahead_ms))]
     Clock {
         /// How far ahead of ours it is, in milliseconds; behind if negative.
         ahead_ms: i64,
@@ -79,31 +101,48 @@ pub enum Refusal {
 }
 
 /// What is wrong with a proof.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SecretFault {
     /// It was made with another secret, or for something else.
+    #[error("the cluster secrets differ: compare [cluster] secret_file on both nodes")]
     Differs,
     /// We have a secret, and the other side brings no proof.
+    #[error(
+        "the peer has no cluster secret, but this node has one: set [cluster] secret_file on the peer"
+    )]
     TheyHaveNone,
     /// The other side brings a proof, and we have no secret.
+    #[error(
+        "the peer has a cluster secret, but this node has none: set [cluster] secret_file on this node"
+    )]
     WeHaveNone,
 }
 
 /// Why two nodes do not speak TLS.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TlsFault {
     /// It speaks in the clear, and we do not.
+    #[error(
+        "the peer does not use TLS, but this node has [tls] links = \"require\": set [tls] certificate, key and authority on the peer"
+    )]
     TheyHaveNone,
     /// It speaks TLS, and we have nothing to show or to know it by.
+    #[error(
+        "the peer uses TLS, but this node has no certificate: set [tls] certificate, key and authority on this node"
+    )]
     WeHaveNone,
     /// One of us does not trust the other, or has gone: in the words of whoever saw that.
+    #[error("TLS handshake failed: {0}")]
     Unmet(Box<str>),
     /// Its certificate is not for the node that it says it is.
+    #[error(
+        "the peer's certificate is for {subject}, but the peer is {claimed}: issue a matching certificate with `rollcall tls sign`"
+    )]
     Another {
         /// For whom it is.
-        is_for: Box<str>,
+        subject: Box<str>,
         /// What it is called, with its cluster.
-        says: Box<str>,
+        claimed: Box<str>,
     },
 }
 
@@ -226,91 +265,9 @@ impl Refusal {
     }
 }
 
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Rubbish(error) => error.fmt(f),
-            Self::Version { theirs, ours } => write!(
-                f,
-                "the peer supports protocol versions {theirs}, this node {ours}: upgrade the older node"
-            ),
-            Self::Cluster { theirs, ours } => {
-                write!(
-                    f,
-                    "the peer belongs to cluster {theirs:?}, this node to {ours:?}: compare [cluster] name"
-                )
-            }
-            Self::Secret(fault) => fault.fmt(f),
-            Self::OtherFoundation { theirs, ours } => write!(
-                f,
-                "the peer's cluster (id {theirs:016x}) has the same name as this one (id {ours:016x}) but was created separately: one of the data directories comes from another cluster"
-            ),
-            Self::OldGeneration { theirs, ours } => write!(
-                f,
-                "the peer is a meta node of cluster generation {theirs}, but the cluster is at generation {ours}: the peer must rejoin with an empty data directory"
-            ),
-            Self::LaterGeneration { theirs, ours } => write!(
-                f,
-                "the cluster was recovered as generation {theirs} without this meta node, which is at generation {ours}: this node must rejoin with an empty data directory"
-            ),
-            Self::Peer {
-                meant,
-                is,
-                name,
-                incarnation,
-            } => write!(
-                f,
-                "expected {meant}, but reached {name}, which is node {:016x} (incarnation {incarnation:016x})",
-                is.0
-            ),
-            Self::Myself => f.write_str("this node connected to itself"),
-            Self::Twin {
-                node,
-                at: [one, other],
-            } => write!(
-                f,
-                "{one} and {other} have the same node id {:016x}: one of them uses a copy of the other's data directory; remove the copy",
-                node.0
-            ),
-            Self::Tls(fault) => fault.fmt(f),
-            Self::Clock { ahead_ms } => {
-                let apart = Duration::from_millis(ahead_ms.unsigned_abs()).as_secs();
-                let side = if *ahead_ms > 0 { "ahead of" } else { "behind" };
-                write!(
-                    f,
-                    "the peer's clock is {apart} s {side} this node's: synchronize both clocks"
-                )
-            }
-        }
-    }
-}
-
-impl fmt::Display for SecretFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Differs => "the cluster secrets differ: compare [cluster] secret_file on both nodes",
-            Self::TheyHaveNone => {
-                "the peer has no cluster secret, but this node has one: set [cluster] secret_file on the peer"
-            }
-            Self::WeHaveNone => "the peer has a cluster secret, but this node has none: set [cluster] secret_file on this node",
-        })
-    }
-}
-
-impl fmt::Display for TlsFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::TheyHaveNone => f.write_str(
-                "the peer does not use TLS, but this node has [tls] links = \"require\": set [tls] certificate, key and authority on the peer",
-            ),
-            Self::WeHaveNone => f.write_str(
-                "the peer uses TLS, but this node has no certificate: set [tls] certificate, key and authority on this node",
-            ),
-            Self::Unmet(why) => write!(f, "TLS handshake failed: {why}"),
-            Self::Another { is_for, says } => write!(
-                f,
-                "the peer's certificate is for {is_for}, but the peer is {says}: issue a matching certificate with `rollcall tls sign`"
-            ),
-        }
-    }
+/// Formats a clock skew as `12 s ahead of` or `12 s behind`.
+fn describe_skew(ahead_ms: i64) -> String {
+    let seconds = Duration::from_millis(ahead_ms.unsigned_abs()).as_secs();
+    let side = if ahead_ms > 0 { "ahead of" } else { "behind" };
+    format!("{seconds} s {side}")
 }

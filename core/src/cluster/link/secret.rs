@@ -17,32 +17,22 @@ pub(crate) const PROOF_BYTES: usize = 32;
 pub struct Secret(Zeroizing<Vec<u8>>);
 
 /// A text that is no secret: too short to be beyond guessing, or longer than any.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{bytes} bytes: must be {LINK_SECRET_BYTES_MIN} to {LINK_SECRET_BYTES_MAX}")]
 pub struct UnfitSecret {
     /// How many bytes it has, blanks around it not counted.
     pub bytes: usize,
 }
-
-impl fmt::Display for UnfitSecret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} bytes: must be {LINK_SECRET_BYTES_MIN} to {LINK_SECRET_BYTES_MAX}",
-            self.bytes
-        )
-    }
-}
-
-impl std::error::Error for UnfitSecret {}
 
 impl Secret {
     /// The secret in a file: its bytes without the blanks and line ends around them.
     pub fn new(text: &[u8]) -> Result<Self, UnfitSecret> {
         let secret = text.trim_ascii();
         let bytes = secret.len();
-        match (LINK_SECRET_BYTES_MIN..=LINK_SECRET_BYTES_MAX).contains(&bytes) {
-            true => Ok(Self(Zeroizing::new(secret.to_vec()))),
-            false => Err(UnfitSecret { bytes }),
+        if (LINK_SECRET_BYTES_MIN..=LINK_SECRET_BYTES_MAX).contains(&bytes) {
+            Ok(Self(Zeroizing::new(secret.to_vec())))
+        } else {
+            Err(UnfitSecret { bytes })
         }
     }
 

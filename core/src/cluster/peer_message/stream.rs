@@ -49,9 +49,10 @@ impl Told {
         self.bytes.clear();
         write(parcel, &mut self.bytes);
         let kind = parcel.content.kind();
-        let line = match self.bytes.len() <= KEPT_MAX {
-            true => Line::Like(kind as u8, self.before[kind].edit_to(&self.bytes)),
-            false => Line::Whole(&self.bytes),
+        let line = if self.bytes.len() <= KEPT_MAX {
+            Line::Like(kind as u8, self.before[kind].edit_to(&self.bytes))
+        } else {
+            Line::Whole(&self.bytes)
         };
         write(&line, out);
         if self.bytes.capacity() > limits::POOLED_BUFFER_BYTES_MAX {

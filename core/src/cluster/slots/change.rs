@@ -77,6 +77,16 @@ pub struct Complete {
     pub counter: Counter,
 }
 
+/// A report from a slot's owner to meta. It is resent until a slot table reflects it or makes it
+/// obsolete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OwnerReport {
+    /// The owner has finished its takeover, so the slot may be moved again.
+    Complete(Complete),
+    /// A learner is in sync and the owner waits for it, so it may become the first replica.
+    Level(Level),
+}
+
 impl Table {
     /// The first table: all slots are those of the first data node, which has whatever there was before there were others.
     pub fn first(epoch: Epoch, count: SlotCount, node: Node) -> Self {
@@ -174,17 +184,18 @@ impl Table {
             }
         }
         let rows = self.rows_mut();
-        match node.roles.data && node.remembers {
+        if node.roles.data && node.remembers {
             // Whoever has such a slot shows nobody anything yet.
-            true => rows
-                .filter(|row| row.had_more(node.id))
-                .for_each(|row| row.fall_to(node.id, false)),
-            false => rows.for_each(|row| row.keepers.retain(|keeper| keeper.node != node.id)),
+            rows.filter(|row| row.had_more(node.id))
+                .for_each(|row| row.fall_to(node.id, false));
+        } else {
+            rows.for_each(|row| row.keepers.retain(|keeper| keeper.node != node.id));
         }
         let place = self.nodes.partition_point(|other| other.id < node.id);
-        let state = match is_alone {
-            true => NodeState::Working,
-            false => node.state,
+        let state = if is_alone {
+            NodeState::Working
+        } else {
+            node.state
         };
         self.nodes.insert(place, Node { state, ..node });
         self.is_now(since, true)
@@ -298,17 +309,25 @@ impl Row {
 
     /// A node that goes down may be needed for what it has.
     fn note_keeper(&mut self, node: NodeId) {
-        let has = match () {
-            () if self.is_kept_by(node) => return,
-            () if self.owner == node => match self.is_complete || self.is_whole {
-                true => Kept::All,
-                false => return,
-            },
-            // An owner that goes on without it leaves it behind.
-            () if self.first_replica == Some(node) && self.is_complete => Kept::Most,
-            () if self.first_replica == Some(node) => Kept::All,
-            () if self.is_copied_by(node) => Kept::Some,
-            () => return,
+        if self.is_kept_by(node) {
+            return;
+        }
+        let has = if self.owner == node {
+            if !self.is_complete && !self.is_whole {
+                return;
+            }
+            Kept::All
+        } else if self.first_replica == Some(node) {
+            // A complete owner continues without this replica, which then falls behind.
+            if self.is_complete {
+                Kept::Most
+            } else {
+                Kept::All
+            }
+        } else if self.is_copied_by(node) {
+            Kept::Some
+        } else {
+            return;
         };
         self.add_keeper(node, has);
         if self.owner == node && self.is_complete {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::assigner::Wanted;
-use super::{Slot, SlotCount};
+use super::{InvalidSlotCount, Slot, SlotCount};
 use crate::cluster::link::Roles;
 use crate::model::names::{DataInfoId, Incarnation, NodeId};
 
@@ -134,6 +134,28 @@ pub struct Table {
     pub(super) count: SlotCount,
     /// One for each slot, in parts of [`PART`]. A change touches few, and every core has a table: what is the same is there once.
     rows: Vec<Arc<[Row]>>,
+}
+
+/// Why the parts of a slot table do not form a valid table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidSlotTable {
+    /// A node id is listed twice.
+    #[error("node {0} appears twice in the slot table")]
+    DuplicateNode(u64),
+    /// Two sessions have the same node id.
+    #[error("the session of node {0} appears twice in the slot table")]
+    DuplicateSession(u64),
+    /// A serialized row refers to a node that is not listed.
+    #[error("a slot table row refers to node index {index}, but only {listed} nodes are listed")]
+    UnknownNode {
+        /// The index in the row.
+        index: u16,
+        /// The number of listed nodes.
+        listed: usize,
+    },
+    /// The number of rows is not a valid slot count.
+    #[error(transparent)]
+    SlotCount(#[from] InvalidSlotCount),
 }
 
 /// Rows of a table that the next one shares if none of them changed.
@@ -362,24 +384,18 @@ impl Table {
         mut nodes: Vec<Node>,
         mut sessions: Vec<SessionNode>,
         rows: Vec<Row>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, InvalidSlotTable> {
         let count = u16::try_from(rows.len()).unwrap_or_default();
         nodes.sort_unstable_by_key(|node| node.id);
         sessions.sort_unstable_by_key(|session| session.node);
         if let Some(pair) = nodes.windows(2).find(|pair| pair[0].id == pair[1].id) {
-            return Err(format!(
-                "node {} appears twice in the slot table",
-                pair[0].id.0
-            ));
+            return Err(InvalidSlotTable::DuplicateNode(pair[0].id.0));
         }
         if let Some(pair) = sessions
             .windows(2)
             .find(|pair| pair[0].node == pair[1].node)
         {
-            return Err(format!(
-                "the session of node {} appears twice in the slot table",
-                pair[0].node.0
-            ));
+            return Err(InvalidSlotTable::DuplicateSession(pair[0].node.0));
         }
         Ok(Self {
             epoch,

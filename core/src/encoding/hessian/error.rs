@@ -1,27 +1,30 @@
 //! Why bytes are no Hessian value, with the place.
 
-use std::fmt;
-
 /// What is wrong with a Hessian body, and at which byte of it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(
     missing_docs,
     reason = "`at` is the same everywhere: the offset in the body"
 )]
 pub enum HessianError {
     /// The body ends in the middle of a value.
+    #[error("end of data: need {need} bytes, have {have} at offset {at}")]
     End { at: usize, need: usize, have: usize },
     /// No value begins with this byte in the 3.x dialect.
+    #[error("unknown tag {tag:#04x} at offset {at}")]
     UnknownTag { at: usize, tag: u8 },
     /// A value of another type stands where `wanted` belongs.
+    #[error("tag {tag:#04x} instead of {wanted} at offset {at}")]
     Unexpected {
         at: usize,
         tag: u8,
         wanted: &'static str,
     },
     /// A byte of a text is not what the 1 to 3 bytes of a UTF-16 unit allow.
+    #[error("invalid byte {byte:#04x} in a string at offset {at}")]
     BadText { at: usize, byte: u8 },
     /// A length or count is negative, or larger than what could still follow.
+    #[error("{what} {length}: must be 0 to {limit} at offset {at}")]
     BadLength {
         at: usize,
         what: &'static str,
@@ -29,6 +32,7 @@ pub enum HessianError {
         limit: usize,
     },
     /// An index points behind the end of its table.
+    #[error("{table} index {index} is out of range ({len} defined) at offset {at}")]
     BadIndex {
         at: usize,
         table: &'static str,
@@ -36,12 +40,16 @@ pub enum HessianError {
         len: usize,
     },
     /// Lists, maps or objects are nested too deep.
+    #[error("values nested deeper than {limit} at offset {at}")]
     TooDeep { at: usize, limit: usize },
     /// The body has too many values.
+    #[error("more than {limit} values at offset {at}")]
     TooManyValues { at: usize, limit: usize },
     /// The body has too many class definitions.
+    #[error("more than {limit} class definitions at offset {at}")]
     TooManyClasses { at: usize, limit: usize },
     /// References repeat more bytes than a body may have.
+    #[error("references repeat more than {limit} bytes at offset {at}")]
     TooMuchRepeated { at: usize, limit: usize },
 }
 
@@ -62,34 +70,3 @@ impl HessianError {
         }
     }
 }
-
-impl fmt::Display for HessianError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::End { need, have, .. } => {
-                write!(f, "end of data: need {need} bytes, have {have}")
-            }
-            Self::UnknownTag { tag, .. } => write!(f, "unknown tag {tag:#04x}"),
-            Self::Unexpected { tag, wanted, .. } => write!(f, "tag {tag:#04x} instead of {wanted}"),
-            Self::BadText { byte, .. } => write!(f, "invalid byte {byte:#04x} in a string"),
-            Self::BadLength {
-                what,
-                length,
-                limit,
-                ..
-            } => write!(f, "{what} {length}: must be 0 to {limit}"),
-            Self::BadIndex {
-                table, index, len, ..
-            } => write!(f, "{table} index {index} is out of range ({len} defined)"),
-            Self::TooDeep { limit, .. } => write!(f, "values nested deeper than {limit}"),
-            Self::TooManyValues { limit, .. } => write!(f, "more than {limit} values"),
-            Self::TooManyClasses { limit, .. } => write!(f, "more than {limit} class definitions"),
-            Self::TooMuchRepeated { limit, .. } => {
-                write!(f, "references repeat more than {limit} bytes")
-            }
-        }?;
-        write!(f, " at offset {}", self.offset())
-    }
-}
-
-impl std::error::Error for HessianError {}

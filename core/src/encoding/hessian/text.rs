@@ -4,7 +4,6 @@
 //! U+FFFF takes two times three bytes. Long strings come in chunks, each with its own head. Lone surrogates are legal.
 
 use std::borrow::Cow;
-use std::fmt;
 
 /// A validated string, borrowed with its tag and its chunk heads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,7 +16,8 @@ pub struct Text<'a> {
 }
 
 /// A text has half a surrogate pair, which no Rust string can hold.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("lone surrogate {unit:#06x}")]
 pub struct LoneSurrogate {
     /// The unit that lacks its other half.
     pub unit: u16,
@@ -130,14 +130,6 @@ impl<'a> Text<'a> {
         std::str::from_utf8(&self.raw[self.head..]).ok()
     }
 }
-
-impl fmt::Display for LoneSurrogate {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "lone surrogate {:#06x}", self.unit)
-    }
-}
-
-impl std::error::Error for LoneSurrogate {}
 
 /// Walks over a validated text; ends where something is not as validated.
 struct Units<'a> {

@@ -108,9 +108,10 @@ mod tests {
             for byte in 0..=u8::MAX {
                 let mut text = *TEXT;
                 text[place] = byte;
-                let is_one = match HYPHENS.contains(&place) {
-                    true => byte == b'-',
-                    false => DIGITS.contains(&byte),
+                let is_one = if HYPHENS.contains(&place) {
+                    byte == b'-'
+                } else {
+                    DIGITS.contains(&byte)
                 };
 
                 let uuid = Uuid::parse(&text);

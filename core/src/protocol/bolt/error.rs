@@ -1,28 +1,30 @@
 //! Why bytes are no Bolt frame, and what the sender should see of it.
 
-use std::fmt;
-
 use super::Status;
 
 /// Why the bytes at the head of a connection's buffer are not a frame.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The first byte is neither 1 nor 2.
+    #[error("unknown Bolt protocol {code:#04x}: must be 1 or 2")]
     UnknownProtocol {
         /// The byte.
         code: u8,
     },
     /// The version byte of protocol 2 is neither 1 nor 2.
+    #[error("version {version} of protocol 2: must be 1 or 2")]
     UnknownVersion {
         /// The byte.
         version: u8,
     },
     /// The type is not response, request or one-way.
+    #[error("frame type {code}: must be 0, 1 or 2")]
     UnknownType {
         /// The byte.
         code: u8,
     },
     /// The command is not heartbeat, request or response, or contradicts the type.
+    #[error("unknown command {code} in a frame of type {type_byte}")]
     UnknownCommand {
         /// The type it came with.
         type_byte: u8,
@@ -30,16 +32,19 @@ pub enum FrameError {
         code: u16,
     },
     /// The switch of protocol 2 has its highest bit set.
+    #[error("switch {switch:#04x}: must be below 0x80")]
     BadSwitch {
         /// The byte.
         switch: u8,
     },
     /// A response with a status that does not exist.
+    #[error("unknown response status {code:#06x}")]
     UnknownStatus {
         /// The number.
         code: u16,
     },
     /// A length is negative.
+    #[error("negative {part} length {length}")]
     NegativeLength {
         /// Which part of the frame: class, header or content.
         part: &'static str,
@@ -47,6 +52,7 @@ pub enum FrameError {
         length: i32,
     },
     /// The class name is longer than a class name may be.
+    #[error("class name of {bytes} bytes: limit is {limit}")]
     ClassTooLong {
         /// Its length.
         bytes: usize,
@@ -54,6 +60,7 @@ pub enum FrameError {
         limit: usize,
     },
     /// The whole frame is longer than a frame may be.
+    #[error("frame of {bytes} bytes: limit is {limit}")]
     TooLarge {
         /// Its length, all parts together.
         bytes: usize,
@@ -61,6 +68,7 @@ pub enum FrameError {
         limit: usize,
     },
     /// The checksum is wrong.
+    #[error("checksum mismatch: the frame has {sent:#010x}, computed {computed:#010x}")]
     WrongCrc {
         /// The checksum in the frame.
         sent: u32,
@@ -86,37 +94,3 @@ impl FrameError {
         Consequence::Close
     }
 }
-
-impl fmt::Display for FrameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::UnknownProtocol { code } => {
-                write!(f, "unknown Bolt protocol {code:#04x}: must be 1 or 2")
-            }
-            Self::UnknownVersion { version } => {
-                write!(f, "version {version} of protocol 2: must be 1 or 2")
-            }
-            Self::UnknownType { code } => write!(f, "frame type {code}: must be 0, 1 or 2"),
-            Self::UnknownCommand { type_byte, code } => {
-                write!(f, "unknown command {code} in a frame of type {type_byte}")
-            }
-            Self::BadSwitch { switch } => write!(f, "switch {switch:#04x}: must be below 0x80"),
-            Self::UnknownStatus { code } => write!(f, "unknown response status {code:#06x}"),
-            Self::NegativeLength { part, length } => write!(f, "negative {part} length {length}"),
-            Self::ClassTooLong { bytes, limit } => {
-                write!(f, "class name of {bytes} bytes: limit is {limit}")
-            }
-            Self::TooLarge { bytes, limit } => {
-                write!(f, "frame of {bytes} bytes: limit is {limit}")
-            }
-            Self::WrongCrc { sent, computed } => {
-                write!(
-                    f,
-                    "checksum mismatch: the frame has {sent:#010x}, computed {computed:#010x}"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for FrameError {}

@@ -1,33 +1,37 @@
 //! Why the content of a frame is no message of ours, and what its sender should see.
 
-use std::fmt;
-
 use crate::encoding::hessian::HessianError;
 use crate::protocol::bolt::{Consequence, Status};
 
 /// Why a frame's content is not the message it should be.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MessageError {
     /// Nobody handles this class.
+    #[error("No user processor found for request: {class}")]
     UnknownClass {
         /// The class of the frame.
         class: String,
     },
     /// The content is serialized in a way nobody here reads.
+    #[error("codec {codec}: only 1 (Hessian) is supported")]
     UnknownCodec {
         /// The codec of the frame.
         codec: u8,
     },
     /// The content is empty or null.
+    #[error("the message body is empty")]
     NoBody,
     /// The content is not Hessian, or does not fit its class.
-    Malformed(HessianError),
+    #[error(transparent)]
+    Malformed(#[from] HessianError),
     /// The content is an object of another class than the frame says.
+    #[error("unexpected class {class} in the message body")]
     WrongClass {
         /// The class of the object.
         class: String,
     },
     /// A name, or the number of a publisher's texts, is larger than allowed.
+    #[error("{field} of size {size}: limit is {limit}")]
     OverLimit {
         /// Which field.
         field: &'static str,
@@ -37,8 +41,10 @@ pub enum MessageError {
         limit: usize,
     },
     /// What should be a packed list is none.
+    #[error("cannot decompress the provider list")]
     NotPacked,
     /// A name has half a surrogate pair.
+    #[error("{field} contains an unpaired UTF-16 surrogate")]
     NotText {
         /// Which field.
         field: &'static str,
@@ -62,33 +68,3 @@ impl MessageError {
         }
     }
 }
-
-impl From<HessianError> for MessageError {
-    fn from(error: HessianError) -> Self {
-        Self::Malformed(error)
-    }
-}
-
-impl fmt::Display for MessageError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            // The words of the Java server, for operators know them.
-            Self::UnknownClass { class } => {
-                write!(f, "No user processor found for request: {class}")
-            }
-            Self::UnknownCodec { codec } => {
-                write!(f, "codec {codec}: only 1 (Hessian) is supported")
-            }
-            Self::NoBody => f.write_str("the message body is empty"),
-            Self::Malformed(error) => error.fmt(f),
-            Self::WrongClass { class } => write!(f, "unexpected class {class} in the message body"),
-            Self::NotPacked => f.write_str("cannot decompress the provider list"),
-            Self::OverLimit { field, size, limit } => {
-                write!(f, "{field} of size {size}: limit is {limit}")
-            }
-            Self::NotText { field } => write!(f, "{field} contains an unpaired UTF-16 surrogate"),
-        }
-    }
-}
-
-impl std::error::Error for MessageError {}

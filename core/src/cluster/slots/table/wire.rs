@@ -3,7 +3,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Counter, Epoch, Follower, Keeper, Kept, Node, Row, SessionNode, Table};
+use super::{
+    Counter, Epoch, Follower, InvalidSlotTable, Keeper, Kept, Node, Row, SessionNode, Table,
+};
 use crate::model::names::NodeId;
 
 /// Everything in a table.
@@ -83,9 +85,9 @@ impl From<Table> for Parts {
 }
 
 impl TryFrom<Parts> for Table {
-    type Error = String;
+    type Error = InvalidSlotTable;
 
-    fn try_from(parts: Parts) -> Result<Self, String> {
+    fn try_from(parts: Parts) -> Result<Self, InvalidSlotTable> {
         let named = &parts.named;
         let rows: Result<Vec<_>, _> = parts.rows.iter().map(|row| row.unpack(named)).collect();
         Self::checked(parts.epoch, parts.nodes, parts.sessions, rows?)
@@ -93,14 +95,12 @@ impl TryFrom<Parts> for Table {
 }
 
 impl PackedRow {
-    fn unpack(&self, named: &[NodeId]) -> Result<Row, String> {
+    fn unpack(&self, named: &[NodeId]) -> Result<Row, InvalidSlotTable> {
         let node = |place: u16| {
             let node = named.get(usize::from(place)).copied();
-            node.ok_or_else(|| {
-                format!(
-                    "a slot table row refers to node index {place}, but only {} nodes are listed",
-                    named.len()
-                )
+            node.ok_or(InvalidSlotTable::UnknownNode {
+                index: place,
+                listed: named.len(),
             })
         };
         let followers = self.followers.iter().map(|&(place, since, is_learner)| {
@@ -123,8 +123,8 @@ impl PackedRow {
             is_complete: self.is_complete,
             from: self.from.map(node).transpose()?,
             first_replica: self.first_replica.map(node).transpose()?,
-            followers: followers.collect::<Result<_, String>>()?,
-            keepers: keepers.collect::<Result<_, String>>()?,
+            followers: followers.collect::<Result<_, InvalidSlotTable>>()?,
+            keepers: keepers.collect::<Result<_, InvalidSlotTable>>()?,
         })
     }
 }
