@@ -1,7 +1,11 @@
-//! What a node answers over HTTP: discovery for clients, health, diagnosis, operators' changes, metrics.
+//! The HTTP server for operators and for server discovery: health, diagnostics, admin changes,
+//! metrics and the web console.
 //!
-//! Every role has a port and a table of paths of its own, as in SOFARegistry. Nothing of the registry lives here: the
-//! handlers ask the cores through `Node` and add up.
+//! As in SOFARegistry, each role has its own port and route table. No registry state lives here:
+//! the handlers query the cores through [`AdminNode`] and aggregate the results.
+//!
+//! A request passes `server`, `routes` and `auth`, then reaches a handler in `api`, `metrics` or
+//! `console`. `survey` runs the cluster-wide queries that the API and the console share.
 
 pub(crate) mod api;
 pub(crate) mod auth;
@@ -38,19 +42,19 @@ pub(crate) use gather::counts;
 pub(crate) use routes::is_for_operators;
 pub(crate) use survey::load::Load;
 
-/// Which server of SOFARegistry a port stands for.
+/// The SOFARegistry server that an HTTP port stands in for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
-    /// Clients find servers here; 9603 by default.
+    /// Server discovery for clients; port 9603 by default.
     Session,
-    /// Operators change things here; 9615 by default.
+    /// Admin changes; port 9615 by default.
     Meta,
-    /// What is stored can be looked at here; 9622 by default.
+    /// Inspection of stored data; port 9622 by default.
     Data,
 }
 
 impl Role {
-    /// Its name in logs and metrics.
+    /// The role's name in logs and metrics.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Session => "session",

@@ -50,7 +50,7 @@ pub use tls::{Demand, TlsConfig};
 
 const ADDRESS: &str = "must be an address with a port, such as 127.0.0.1:9600 or [::1]:9600";
 
-/// Everything that can be set, checked.
+/// The validated configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Config {
     /// The identity and resources of this node.
@@ -81,12 +81,13 @@ pub struct Config {
 }
 
 impl Config {
-    /// Whether clients connect to this node; a node alone does everything.
+    /// Whether clients connect to this node. A standalone node has all roles.
     pub fn serves_clients(&self) -> bool {
         !self.cluster.is_on() || self.node.roles.session
     }
 
-    /// The configuration that `file`, the environment and the flags make together; the later of them wins.
+    /// Loads the configuration from `file`, the environment and the flags. A later source overrides
+    /// an earlier one.
     pub fn load(
         file: Option<&Path>,
         environment: impl IntoIterator<Item = (String, String)>,
@@ -101,7 +102,7 @@ impl Config {
         Self::read(settings)
     }
 
-    /// The configuration that these settings make, or all that is wrong with them.
+    /// Validates the settings, and returns the configuration or all errors.
     pub fn read(mut settings: Settings) -> Result<Self, ConfigErrors> {
         let mut config = Self::read_sections(&mut settings);
         config.imply_open_bolt(&settings);
@@ -151,7 +152,7 @@ impl Config {
         is_allowed.then_some("[admin] allow_unauthenticated_admin = true")
     }
 
-    /// What is allowed but should not go unsaid when the node starts.
+    /// Settings that are allowed, but worth a warning at startup.
     pub fn warnings(&self) -> Vec<String> {
         [
             self.anybody_may_change(),
@@ -174,7 +175,8 @@ impl Config {
         })
     }
 
-    /// Discovery that the network reaches and a Bolt port that it does not: clients there get an empty list, for ever.
+    /// Warns if discovery is reachable from other hosts but the Bolt port is not, so that remote
+    /// clients always get an empty list.
     fn nobody_can_be_told(&self) -> Option<String> {
         let SessionConfig { listen, http, .. } = self.session;
         let is_hidden = listen.is_loopback() && !http.is_loopback();
@@ -187,7 +189,7 @@ impl Config {
         })
     }
 
-    /// Java clients split what they are told at its first colon.
+    /// Warns of an IPv6 server address, because Java clients split it at the first colon.
     fn java_cannot_parse(&self) -> Option<String> {
         let listen = self.session.listen;
         let must = "Java clients cannot parse an IPv6 address";
@@ -202,7 +204,7 @@ impl Config {
         }
     }
 
-    /// Settings of a cluster, and no word on which one it is.
+    /// Warns of cluster settings on a standalone node.
     fn no_cluster(&self) -> Option<String> {
         let ClusterConfig {
             name, secret_file, ..
@@ -213,7 +215,7 @@ impl Config {
         })
     }
 
-    /// The secret proves who speaks, and hides nothing.
+    /// Warns of plaintext peer links. The cluster secret authenticates but does not encrypt.
     fn links_can_be_read(&self) -> Option<String> {
         let leaves = self.cluster.is_on() && self.cluster.leaves_this_host();
         (leaves && self.tls.links == Demand::Off).then(|| {
@@ -222,7 +224,7 @@ impl Config {
         })
     }
 
-    /// A port that others reach lets in nobody by accident.
+    /// Requires an explicit access policy for every port that other hosts can reach.
     fn refuse_to_let_in_whoever_comes(&self, settings: &mut Settings) {
         if let (Some(_), Some(setting)) = (&self.admin.token, self.open_admin_setting()) {
             settings.clash(format!(
@@ -260,8 +262,8 @@ impl Config {
         }
     }
 
-    /// Whether clients from elsewhere may publish and subscribe over HTTP at the port where they find servers. Those of other ports may by what was said
-    /// of these; nobody may by accident.
+    /// Whether remote clients may use the `/v1` API on the session HTTP port. They may only if an
+    /// access policy for clients was chosen, so that the API is never exposed by accident.
     pub(crate) fn takes_clients_by_http(&self) -> bool {
         let is_open = [Port::Bolt, Port::Nacos].map(|port| self.access.is_open(port));
         is_open != [false; 2]
@@ -269,7 +271,7 @@ impl Config {
             || self.tls.knows_who_comes(self.tls.http)
     }
 
-    /// Who may come to which port, as comments before the keys.
+    /// Describes who may connect to each port, as TOML comments.
     fn who_may_come(&self) -> String {
         let TlsConfig {
             bolt, http, nacos, ..
@@ -338,7 +340,8 @@ impl Default for Config {
 }
 
 impl fmt::Display for Config {
-    /// As TOML that loads again, apart from secrets, which are masked; before it what the node would be, as comments.
+    /// Writes TOML that can be loaded again, except that secrets are masked. Comments that
+    /// summarize the node come first.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.cluster.summary(&self.node))?;
         f.write_str(&self.who_may_come())?;
@@ -346,7 +349,7 @@ impl fmt::Display for Config {
     }
 }
 
-/// The entries of a list.
+/// The entries of a comma-separated list.
 fn items(text: &str) -> impl Iterator<Item = &str> {
     let items = text.split(',').map(str::trim);
     items.filter(|item| !item.is_empty())

@@ -1,4 +1,5 @@
-//! The binary: parse, load, check the host, run, and end with a code that says why.
+//! The `rollcall` binary: parses the command line, loads the configuration, runs the command and
+//! sets the exit code.
 #![forbid(unsafe_code)]
 
 use std::io::{ErrorKind, Write};
@@ -21,8 +22,9 @@ use rollcall::runtime::{host, log};
 use rollcall_io::allocator::SmallPages;
 use tikv_jemallocator::Jemalloc;
 
-/// Gives back what departed clients held within seconds, also while nobody allocates; pipelined registrations cost a tenth
-/// less than with glibc's allocator, single ones and fan-outs as much.
+/// jemalloc returns the memory of disconnected clients within seconds, even on an idle node.
+/// Pipelined registrations cost 10 % less than with glibc's allocator; single ones and fan-outs
+/// cost the same.
 #[global_allocator]
 static ALLOCATOR: SmallPages<Jemalloc> = SmallPages(Jemalloc);
 
@@ -148,7 +150,7 @@ fn serve_shell(flags: Flags, order: ClientOrder) -> Result<(), Error> {
             let status = door.provide(&service, &provider, command.as_deref())?;
             match status.map(|status| status.code()) {
                 None | Some(Some(0)) => Ok(()),
-                // As the shell has it where a signal ended the command.
+                // As in a shell, 128 stands for a command that a signal ended.
                 Some(code) => std::process::exit(code.unwrap_or(128)),
             }
         }
@@ -233,7 +235,7 @@ fn change_meta(flags: Flags, order: MetaOrder) -> Result<(), Error> {
     }
 }
 
-/// The node that an operator speaks to, with the right that the configuration gives.
+/// A client for the node, with the credentials from the configuration.
 fn open(flags: Flags, door: DoorArgs) -> Result<Door, Error> {
     Ok(Door::of(door.http, load(flags)?))
 }
@@ -282,7 +284,7 @@ fn serve(flags: Flags) -> Result<(), Error> {
     Ok(node::run(config)?)
 }
 
-/// A reader that went away, as in `rollcall man | head`, has all it wanted.
+/// Prints to standard output. A closed pipe, as in `rollcall man | head`, is not an error.
 fn print(text: &str) -> Result<(), Error> {
     print_to_reader(text).map(drop)
 }
@@ -300,7 +302,8 @@ fn print_to_reader(text: &str) -> Result<bool, Error> {
     }
 }
 
-/// A panic anywhere is a fault of ours that leaves shared state in doubt: say where, and end the whole process.
+/// Makes any panic print its location and end the process, because it may have left shared state
+/// inconsistent.
 fn die_in_one_line() {
     std::panic::set_hook(Box::new(|panic| {
         let said = panic
@@ -316,7 +319,8 @@ fn die_in_one_line() {
     }));
 }
 
-/// Writes to standard error, after the log lines that led to it. Nobody is left to tell if that fails.
+/// Writes to standard error after flushing the log. A write error is ignored, since it cannot be
+/// reported.
 fn complain(text: &str) {
     log::finish();
     for line in text.lines() {

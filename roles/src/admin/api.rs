@@ -32,12 +32,12 @@ use crate::admin::params::Params;
 use crate::admin::reply::Problem;
 use discovery::Warnings;
 
-/// A request that found its handler.
+/// An admitted request, as a handler receives it.
 pub(super) struct Asked {
     pub(super) request: Request,
-    /// What stood in the place of the pattern's `{…}`.
+    /// The path segment that matched the route's `{…}`.
     pub(super) capture: String,
-    /// What whoever asks may do.
+    /// The caller's admin role.
     pub(super) power: Power,
     pub(super) params: Params,
     pub(super) warnings: Rc<Warnings>,
@@ -48,7 +48,8 @@ impl Asked {
         &self.request.head.headers
     }
 
-    /// Whether whoever asks may set this value: some are what `/api/access` and `/api/centers` set.
+    /// Checks that the caller may set this value. Access keys and remote data centers are stored as
+    /// values, and need the same role as `/api/access` and `/api/centers`.
     fn may_set(&self, id: &DataInfoId) -> Result<(), Problem> {
         let is_reserved = Key::is_stored_as(id) || Center::is_stored_as(id);
         if is_reserved && self.power < Power::Administer {
@@ -58,7 +59,7 @@ impl Asked {
         }
     }
 
-    /// Whether whoever asks is told by what ids registrations are known: who knows one can take it back.
+    /// Whether the caller may see registration ids. An id is enough to cancel a registration.
     fn sees_ids(&self) -> bool {
         self.power >= Power::Operate
     }

@@ -1,8 +1,9 @@
-//! The console: what a node knows, for people with a browser.
+//! The web console.
 //!
-//! Pages are made here, whole, from what the cores answer at that moment; a little script fetches a page anew while somebody looks, and without it all
-//! works but that. Nothing comes from elsewhere, and no script or style stands in a page: what others have named is text in it, whatever it says. Who
-//! may see and change what is decided where it is for everybody, in [`crate::admin`].
+//! Pages are rendered on the server from live queries. A small script refreshes them, and
+//! everything else works without it. Pages load nothing from other origins and have no inline
+//! scripts or styles, so names that clients chose are always plain text. The admin server
+//! authorizes console requests like any others.
 
 mod address;
 mod chronicle;
@@ -38,9 +39,9 @@ pub(crate) use chronicle::{Chronicle, keep};
 pub(crate) use deeds::done;
 pub(crate) use overview::STAGES;
 
-/// Where all of it is.
+/// The path prefix of the console.
 pub(crate) const ROOT: &str = "/console";
-/// Nothing but what this node serves, and nobody else's page around it.
+/// The content security policy: only this node's resources, and no framing.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
 const SIGN_IN: &str = "/console/sign-in";
@@ -52,24 +53,24 @@ const MENU: [(&str, &str); 4] = [
     ("/console/operators", "Admin"),
 ];
 
-/// Somebody looks at a page.
+/// The inputs for rendering a page.
 pub(crate) struct Visit<'a> {
     pub(crate) node: &'a dyn Node,
     pub(crate) params: &'a Params,
-    /// The address of the page, without its host.
+    /// The page's path and query string.
     pub(crate) page: &'a str,
     pub(crate) chronicle: &'a RefCell<Chronicle>,
     pub(crate) visitor: Visitor,
     pub(crate) now_ms: u64,
 }
 
-/// Who that is.
+/// The user who views a page.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Visitor {
     pub(crate) is_signed_in: bool,
-    /// May change what there is to change here.
+    /// Whether the user may make changes in the console.
     pub(crate) operates: bool,
-    /// There is a secret that could be shown.
+    /// Whether a token or an access key exists.
     pub(crate) can_sign_in: bool,
 }
 
@@ -78,19 +79,19 @@ impl Visit<'_> {
         self.params.value(name)
     }
 
-    /// Where one signs in and comes back from.
+    /// The link to the sign-in page, which then returns to this page.
     fn sign_in(&self) -> String {
         link(SIGN_IN, &[("next", self.page)])
     }
 }
 
-/// Whether a path is one of the console's.
+/// Whether a path belongs to the console.
 pub(crate) fn has(path: &str) -> bool {
     let behind = path.strip_prefix(ROOT);
     behind.is_some_and(|behind| behind.is_empty() || behind.starts_with('/'))
 }
 
-/// The page as it is at this moment.
+/// Renders a page.
 pub(super) async fn answer(visit: &Visit<'_>, page: Page) -> Result<Response, Problem> {
     let (title, here, content) = match page {
         Page::Overview => ("Overview", ROOT, overview::page(visit).await),
@@ -112,13 +113,14 @@ pub(super) async fn answer(visit: &Visit<'_>, page: Page) -> Result<Response, Pr
     Ok(made(StatusCode::OK, frame(title, here, &who, &content)))
 }
 
-/// The form again, after a wrong secret.
+/// Renders the sign-in form after a failed attempt.
 pub(crate) fn sign_in_again(visit: &Visit<'_>, problem: &Problem) -> Response {
     let content = sign_in::page(visit, Some(&problem.to_string()));
     made(problem.status(), frame("Sign in", "", &html! {}, &content))
 }
 
-/// What a browser is told that was not let pass: where it can sign in, if it only wants to look.
+/// The response to a rejected request. A GET that lacks permission is redirected to the sign-in
+/// page.
 pub(crate) fn turned_away(problem: &Problem, head: &RequestHead) -> Response {
     let lacks_right = matches!(
         problem,
@@ -134,13 +136,13 @@ pub(crate) fn turned_away(problem: &Problem, head: &RequestHead) -> Response {
     redirect(&link(SIGN_IN, &[("next", asked)]))
 }
 
-/// Why a page is not shown.
+/// Renders an error page.
 pub(crate) fn refusal(problem: &Problem) -> Response {
     let content = html! { p { (problem) } };
     page_alone(problem.status(), "Request failed", &content)
 }
 
-/// Elsewhere, by GET. Only to pages of the console, whatever was asked for.
+/// Redirects to a console page. Any other target is replaced by the overview.
 pub(crate) fn redirect(to: &str) -> Response {
     let path = to.split('?').next().unwrap_or_default();
     let to = if has(path) { to } else { ROOT };
@@ -150,7 +152,7 @@ pub(crate) fn redirect(to: &str) -> Response {
     response
 }
 
-/// An address with what is given of these.
+/// Builds a URL from `path` and the non-empty parameters.
 fn link(path: &str, given: &[(&str, &str)]) -> String {
     let mut link = path.to_owned();
     for (name, value) in given.iter().filter(|(_, value)| !value.is_empty()) {
@@ -171,7 +173,7 @@ fn page_alone(status: StatusCode, title: &str, content: &Markup) -> Response {
     made(status, frame(title, "", &html! {}, &content))
 }
 
-/// Whether somebody is signed in, and how that changes.
+/// The sign-in link or sign-out button.
 fn who(visit: &Visit<'_>) -> Markup {
     html! { @if visit.visitor.is_signed_in {
         form method="post" action="/console/sign-out" { button.quiet { "Sign out" } }
@@ -208,7 +210,7 @@ fn frame(title: &str, here: &str, who: &Markup, content: &Markup) -> Markup {
     }
 }
 
-/// A page as it goes out. It tells of this moment, so nobody keeps it.
+/// Wraps a page in a response. Pages show live data, so they must not be cached.
 fn made(status: StatusCode, page: Markup) -> Response {
     let mut response = typed("text/html; charset=utf-8", page.into_string());
     *response.status_mut() = status;
@@ -225,7 +227,7 @@ impl File {
             ),
             Self::Icon => ("image/svg+xml", include_str!("console/icon.svg")),
         };
-        // Another version of the program may have others.
+        // The files change with the program's version, so browsers must revalidate them.
         guarded(typed(content_type, text), "no-cache")
     }
 }
@@ -235,7 +237,7 @@ fn guarded(mut response: Response, kept: &'static str) -> Response {
     let headers = [
         (CONTENT_SECURITY_POLICY, POLICY),
         (CACHE_CONTROL, kept),
-        // A form has to tell from which page it comes, and other sites learn nothing.
+        // Forms must reveal their origin to this node, but nothing to other sites.
         (REFERRER_POLICY, "same-origin"),
         (alone, "same-origin"),
     ];

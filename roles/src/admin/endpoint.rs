@@ -1,4 +1,4 @@
-//! What can be asked on the three ports: who answers each question, and what somebody must be able to do who asks for a change.
+//! Identifies the handler of each route, and the admin role that each change requires.
 
 use rollcall_core::auth::Power;
 use rollcall_core::cluster::slots::NodeState;
@@ -6,7 +6,7 @@ use rollcall_core::meta::Switch;
 
 use super::Role;
 
-/// Who answers.
+/// The handler of a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Endpoint {
     Health(Role),
@@ -38,7 +38,7 @@ pub(super) enum Endpoint {
 }
 
 impl Endpoint {
-    /// Whether it can be answered only once clients are served.
+    /// Whether the endpoint is unavailable while the node is starting.
     pub(super) fn needs_cores(self) -> bool {
         !matches!(
             self,
@@ -54,7 +54,7 @@ impl Endpoint {
                 | Self::Console(_)
                 | Self::SignIn
                 | Self::SignOut
-                // Without them a cluster that lost its meta nodes could not begin to serve.
+                // A cluster that lost its meta nodes needs these to start serving.
                 | Self::Change(Change::BeginAnew | Change::ResetPeers | Change::RunMeta(_))
         )
     }
@@ -113,7 +113,7 @@ pub(super) enum MetaEndpoint {
     ShutdownQuery,
 }
 
-/// What operators change.
+/// An endpoint that changes something.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
     Connections(Turn),
@@ -142,7 +142,7 @@ pub(super) enum Change {
 }
 
 impl Change {
-    /// What somebody must be able to do who wants it.
+    /// The admin role that the change requires.
     pub(super) fn needs(self) -> Power {
         match self {
             Self::RunMeta(_)
@@ -172,46 +172,46 @@ impl Change {
     }
 }
 
-/// Off or on again.
+/// Whether to disable or enable clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Turn {
     Off,
     On,
 }
 
-/// What is to be seen.
+/// A read-only endpoint of the Nacos admin API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum View {
-    /// The connections of this node, with all that is known of each.
+    /// The details of this node's connections.
     Current,
-    /// How many clients each node has.
+    /// The number of clients on each node.
     Cluster,
-    /// The connections by name.
+    /// The connection ids.
     Clients,
-    /// One of them.
+    /// One connection.
     Client,
-    /// What it has registered.
+    /// The instances that a client registered.
     PublishedBy,
-    /// What it follows.
+    /// The services that a client subscribes to.
     SubscribedBy,
-    /// Who has registered instances of a service.
+    /// The clients that registered instances of a service.
     PublishersOf,
-    /// Who follows it.
+    /// The clients that subscribe to a service.
     SubscribersOf,
 }
 
-/// Which clients are to go to another node.
+/// Which clients to move to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Move {
-    /// As many as this node has above a number.
+    /// Those above a given count.
     DownTo,
-    /// One.
+    /// One client.
     One,
-    /// As many as this node has above its share.
+    /// Those above this node's share.
     ToShare,
 }
 
-/// What can be looked at.
+/// A page or asset of the console.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Page {
     Overview,
@@ -224,7 +224,7 @@ pub(super) enum Page {
     File(File),
 }
 
-/// What pages need beside themselves.
+/// A static file of the console.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum File {
     Style,
@@ -232,21 +232,21 @@ pub(super) enum File {
     Icon,
 }
 
-/// Something that can be done.
+/// An admin action that the console offers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Deed {
-    /// Clients register nothing that counts, until they are taken on.
+    /// Ignores the clients' registrations until they are enabled again.
     TakeOff,
     TakeOn,
     StopPushing,
     PushAgain,
-    /// Slots stay where they are.
+    /// Pauses rebalancing.
     PauseMoves,
     ResumeMoves,
 }
 
 impl Deed {
-    /// Where it is asked for, and then done.
+    /// The path of both the confirmation page (GET) and the action (POST).
     pub(super) const fn path(self) -> &'static str {
         match self {
             Self::TakeOff => "/console/clients/off",

@@ -1,4 +1,4 @@
-//! A node with two cores and real rows, for tests of what HTTP makes of them.
+//! A fake node with two cores and realistic rows, for tests of the HTTP handlers.
 
 use std::cell::{Cell, Ref, RefCell};
 use std::net::{IpAddr, SocketAddr};
@@ -48,18 +48,18 @@ pub(super) struct FakeNode {
     pub(super) meta: RefCell<MetaState>,
     pub(super) orders: RefCell<Vec<Order>>,
     pub(super) departures: RefCell<Vec<Departure>>,
-    /// The addresses of its one interface beside loopback.
+    /// The addresses of its only interface other than loopback.
     pub(super) interface: RefCell<Vec<IpAddr>>,
     /// Rows per slice; few, so that paging is always tested.
     pub(super) slice: usize,
-    /// A core that is silent.
+    /// A core that does not respond.
     pub(super) silent: Option<CoreId>,
     pub(super) now: Cell<Instant>,
-    /// What each question takes.
+    /// The simulated duration of each query.
     pub(super) answers_within: Duration,
-    /// How many questions there were.
+    /// The number of queries so far.
     pub(super) asked: Cell<usize>,
-    /// How often a producer let others have their turn.
+    /// The number of calls to `yield_now`.
     pub(super) rests: Cell<usize>,
     pub(super) whole_answer: WholeAnswer,
     /// Its cluster; `None` for a single node.
@@ -70,7 +70,8 @@ pub(super) struct FakeNode {
 
 pub(super) const CLIENT: &str = "127.0.0.1:58568";
 
-/// The client of the captures: a publisher and a configurator on core 0, a subscriber on core 1, the datum on core 0.
+/// The client of the captured SOFARegistry responses: a publisher, a configurator and the datum on
+/// core 0, and a subscriber on core 1.
 pub(super) fn golden() -> FakeNode {
     let publisher = PublisherRow {
         registration: registration(
@@ -285,7 +286,8 @@ impl FakeNode {
         }
     }
 
-    /// A cursor is a place in the list, as a core that looks at a few rows at a time would have it.
+    /// Pages through `rows`, using the index as the cursor. Like a real core, it examines only a
+    /// few rows per query.
     fn slice<T: Clone>(
         &self,
         rows: &[T],
@@ -304,7 +306,7 @@ impl FakeNode {
         }
     }
 
-    /// What every core, and the control executor, does with a command.
+    /// Applies a command, as every core and the control executor would.
     pub(super) fn apply(&self, command: MetaCommand) -> Result<Applied, NotProposed> {
         self.meta
             .borrow_mut()

@@ -1,4 +1,4 @@
-//! Asking all cores and adding up, in memory that does not grow with the answer.
+//! Queries all cores of this node and aggregates or streams the results in bounded memory.
 
 use std::rc::Rc;
 
@@ -17,7 +17,7 @@ use serde::Serialize;
 use super::node::{Node, Unanswered};
 use super::reply::{JSON, Problem, typed_body};
 
-/// The counts of all cores together.
+/// The counts summed over all cores.
 pub(crate) async fn counts(node: &dyn Node) -> Result<Counts, Unanswered> {
     let mut total = Counts::default();
     for core in cores(node) {
@@ -44,7 +44,7 @@ pub(crate) async fn stats(node: &dyn Node) -> Result<Vec<Stats>, Unanswered> {
     Ok(all)
 }
 
-/// Only one core has it.
+/// Finds a datum on the one core that stores it.
 pub(crate) async fn find_datum(
     node: &dyn Node,
     id: &DataInfoId,
@@ -60,12 +60,12 @@ pub(crate) async fn find_datum(
     Ok(None)
 }
 
-/// A row that comes in slices.
+/// A row type that cores return in slices.
 pub(crate) trait Row: From<Self::Told> {
-    /// As the core tells it.
+    /// The type in which a core returns the row.
     type Told;
 
-    /// The slice, if the answer is one of such rows.
+    /// Extracts the slice, or returns an answer of another kind unchanged.
     fn slice_of(answer: Answer) -> Result<Slice<Self::Told>, Answer>;
 }
 
@@ -95,12 +95,13 @@ rows! {
     ConnectionRow, ConnectionRow = Connections,
 }
 
-/// Until when an answer that is begun now must be over.
+/// The deadline of a response that starts now.
 pub(crate) fn deadline(node: &dyn Node) -> Instant {
     node.monotonic() + limits::HTTP_ANSWER_MAX
 }
 
-/// Hands every row of every core to `each`, slice by slice, until it fails: no more than one slice is held, and none after `until`.
+/// Passes every row of every core to `each`, holding one slice at a time. Fails if `each` does, or
+/// once `until` has passed.
 pub(crate) async fn for_each<T: Row>(
     node: &dyn Node,
     until: Instant,
@@ -113,7 +114,7 @@ pub(crate) async fn for_each<T: Row>(
             let answer = node.ask(core, query(after)).await?;
             let slice = T::slice_of(answer).map_err(|other| misunderstood(core, &other))?;
             for row in slice.rows {
-                // Who reads slowly makes `each` wait.
+                // A slow reader makes `each` wait, so check the deadline for every row.
                 if node.monotonic() >= until {
                     return Err(too_slow());
                 }
@@ -125,7 +126,7 @@ pub(crate) async fn for_each<T: Row>(
     Ok(())
 }
 
-/// Who is asked.
+/// The ids of this node's cores.
 pub(super) fn cores(node: &dyn Node) -> impl Iterator<Item = CoreId> + use<> {
     (0..node.facts().cores).map(CoreId)
 }
@@ -145,7 +146,7 @@ fn one_at_a_time() -> Unanswered {
     }
 }
 
-/// A core has answered something else.
+/// The error for an answer of the wrong kind.
 pub(super) fn misunderstood(core: CoreId, answer: &Answer) -> Unanswered {
     let variant = match answer {
         Answer::Counts(_) => "counts",
@@ -167,20 +168,20 @@ pub(super) fn misunderstood(core: CoreId, answer: &Answer) -> Unanswered {
     }
 }
 
-/// JSON on its way out.
+/// Writes a JSON response while it is being sent.
 pub(super) struct Out {
     pub(super) node: Rc<dyn Node>,
     pub(super) until: Instant,
     sink: Sink,
     buffer: Vec<u8>,
-    /// Why it cannot go on.
+    /// The error that aborts the response.
     broken: Option<Unanswered>,
-    /// Whether whoever reads it is told the ids of registrations.
+    /// Whether the caller may see registration ids.
     pub(super) shows_ids: bool,
 }
 
 impl Out {
-    /// An answer of JSON that `write` produces while it is sent.
+    /// Starts a JSON response whose body `write` produces incrementally.
     pub(super) async fn answer<W>(node: &Rc<dyn Node>, write: W) -> Result<Response, Problem>
     where
         W: AsyncFnOnce(&mut Self) -> Result<(), Unanswered> + 'static,
@@ -207,27 +208,28 @@ impl Out {
         Ok(typed_body(JSON, body.await?))
     }
 
-    /// JSON as it is.
+    /// Writes `text` without escaping it.
     pub(super) async fn raw(&mut self, text: &str) {
         self.buffer.extend_from_slice(text.as_bytes());
         self.pass_on().await;
     }
 
-    /// A value.
+    /// Serializes a value.
     pub(super) async fn value(&mut self, value: &impl Serialize) {
         serde_json::to_writer(&mut self.buffer, value)
             .expect("strings, numbers and lists always serialize");
         self.pass_on().await;
     }
 
-    /// Takes the id out of a registration, unless whoever reads this may know it.
+    /// Replaces the registration's id with an alias, unless the caller may see ids.
     pub(super) fn veil(&self, registration: &mut RegistrationRow) {
         if !self.shows_ids {
             registration.regist_id = registration.regist_id.alias();
         }
     }
 
-    /// All rows, with commas between and `before` in front of the first; says how many there were.
+    /// Writes all rows, separated by commas and preceded by `before` if there are any. Returns
+    /// their number.
     pub(super) async fn rows<T: Row>(
         &mut self,
         before: &str,
@@ -237,7 +239,7 @@ impl Out {
         self.some_rows(before, query, |_| true, write).await
     }
 
-    /// The same for those that are meant.
+    /// Like `rows`, for the rows that match a filter.
     pub(super) async fn some_rows<T: Row>(
         &mut self,
         before: &str,
@@ -260,7 +262,7 @@ impl Out {
         Ok(rows)
     }
 
-    /// A list of all rows.
+    /// Writes all rows as a JSON array.
     pub(super) async fn list<T: Row>(
         &mut self,
         query: impl Fn(Cursor) -> Query,
@@ -277,7 +279,7 @@ impl Out {
             return;
         }
         let mut piece = Bytes::from(std::mem::take(&mut self.buffer));
-        // One publisher may come to 50 MB of JSON, and whoever asked may take hours over it.
+        // One publisher can expand to 50 MB of JSON, which a slow reader could pin for hours.
         let is_long = piece.len() > limits::HTTP_ROW_BYTES;
         let place = is_long.then(|| self.node.whole_answer());
         if matches!(place, Some(None)) {

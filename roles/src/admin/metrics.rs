@@ -1,7 +1,8 @@
-//! `/metrics`: the counters of all cores in Prometheus' text format.
+//! `/metrics`: the counters of all cores in the Prometheus text format.
 //!
-//! A metric is told twice: as the total under its plain name, and per core under a name of its own, so that a sum over either
-//! is right. Distributions are told in full as totals and as sum and count per core, which keeps a scrape of many cores small.
+//! Each metric appears as a total, and per core under a separate name, so that a sum over either is
+//! correct. Histograms have buckets only in the total, and just a sum and count per core, which
+//! keeps scrapes of many cores small.
 
 mod cluster;
 mod links;
@@ -17,13 +18,13 @@ use rollcall_io::host;
 use super::Role;
 use super::node::{ClusterFacts, Facts, Phase};
 
-/// How many requests were answered, by role and status.
+/// The number of HTTP responses, by role and status.
 pub(crate) type Answered = BTreeMap<(Role, u16), u64>;
 
-/// The type of the exposition.
+/// The content type of a scrape.
 pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// The text of a scrape.
+/// Renders a scrape.
 pub(crate) fn exposition(
     cores: &[Stats],
     facts: &Facts,
@@ -181,7 +182,7 @@ fn seconds(nanos: u64) -> String {
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-/// The text as it grows; all names get the product's prefix here.
+/// A scrape being written. Adds the `rollcall_` prefix to every name.
 #[derive(Default)]
 struct Exposition(String);
 

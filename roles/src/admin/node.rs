@@ -1,4 +1,4 @@
-//! What HTTP needs of the node that it speaks for: its facts, its cores, its operators' data.
+//! The admin server's interface to the node: its status, its cores and the meta state.
 
 use std::cell::Ref;
 use std::collections::BTreeMap;
@@ -22,208 +22,213 @@ use super::peer_query::Digest;
 use crate::meta::raft::{Health, Resumed, Times};
 use crate::runtime::messages::Departure;
 
-/// Something that is there later. It borrows nothing, so that an answer can be produced while it is sent.
+/// A boxed future. It borrows nothing, so a response can be produced while it is being sent.
 pub type Pending<T> = Pin<Box<dyn Future<Output = T>>>;
 
-/// The node as HTTP sees it. Lives on the control executor.
+/// The node as the admin server sees it. Used only on the control executor.
 pub trait Node {
-    /// What is so at this moment. Cheap.
+    /// The node's current status. Cheap to call.
     fn facts(&self) -> Facts;
 
-    /// The addresses of this host's interface that has `ip`.
+    /// All addresses of the network interface that has `ip`.
     fn addresses_beside(&self, ip: IpAddr) -> Vec<IpAddr>;
 
-    /// Milliseconds since 1970.
+    /// The Unix time in milliseconds.
     fn wall_ms(&self) -> u64;
 
-    /// The clock that never goes back.
+    /// The monotonic clock.
     fn monotonic(&self) -> Instant;
 
-    /// Lets others have their turn, also those whom the kernel has something to tell. Between two pieces of a long answer: while its
-    /// reader takes every piece at once, nothing else would make its producer wait, and the whole of it would be one turn of the executor.
+    /// Yields to other tasks, including those with pending I/O events. Called between the chunks of
+    /// a long response: a fast reader never blocks the producer, which would otherwise occupy the
+    /// executor until the end.
     fn rest(&self) -> Pending<()>;
 
-    /// The right to hold an answer as a whole, because it has to be sorted; none while another has it.
+    /// Takes the permit to hold a large response in memory. Returns `None` while another response
+    /// has it.
     fn whole_answer(&self) -> Option<WholeAnswer>;
 
-    /// The operators' data as far as this node has applied it. Not held across an await.
+    /// The meta state that this node has applied. Must not be held across an `await`.
     fn meta(&self) -> Ref<'_, MetaState>;
 
-    /// Asks one core, `0..facts().cores`. Fails, rather than wait for ever, when the core does not answer.
+    /// Queries one core in `0..facts().cores`. Fails after a timeout if the core does not respond.
     fn ask(&self, core: CoreId, query: Query) -> Pending<Result<Answer, Unanswered>>;
 
-    /// Has all cores of this node do something; says how many connections it touched.
+    /// Runs a command on all cores of this node, and returns the number of affected connections.
     fn order(&self, order: Order) -> Pending<Result<u64, Unanswered>>;
 
-    /// Has some of its clients connect elsewhere, spread over some seconds.
+    /// Makes some clients reconnect to another node, spread over a few seconds.
     fn send_away(&self, departure: Departure);
 
-    /// Its cluster, if it is one of several.
+    /// The cluster's state, or `None` on a standalone node.
     fn cluster(&self) -> Option<ClusterFacts>;
 
-    /// Which slot of its cluster a service has, and who has that.
+    /// A service's slot and its row in the slot table.
     fn slot_of(&self, data_info_id: &DataInfoId) -> Option<(Slot, Row)>;
 
-    /// What a node of its cluster serves; nothing if that one does not say in time.
+    /// The counts of a cluster node, or `None` if it does not respond in time.
     fn counts_of(&self, node: NodeId) -> Pending<Option<Counts>>;
 
-    /// What another node of its cluster tells of itself, as JSON; nothing if it does not in time.
+    /// Another node's JSON answer to a query, or `None` if it does not respond in time.
     fn digest_of(&self, node: NodeId, digest: Digest) -> Pending<Option<Vec<u8>>>;
 
-    /// Has a node of its cluster hand over all that it keeps, or take part again.
+    /// Drains a cluster node, or lets it hold slots again.
     fn set_state(&self, node: NodeId, state: NodeState) -> Pending<Result<(), NotProposed>>;
 
-    /// Has a node of its cluster run meta from here on, or no more. An error says why it does not.
+    /// Starts or stops the meta role on a cluster node. The error is the reason for the operator.
     fn change_meta(&self, node: NodeId, runs: bool) -> Pending<Result<(), String>>;
 
-    /// Has its cluster go on from what this node holds, after most meta nodes were lost for good.
+    /// Restarts the cluster from this node's state after a majority of meta nodes was permanently
+    /// lost.
     fn begin_anew(&self) -> Pending<Result<Resumed, String>>;
 
-    /// Has a command put in order, made to last and applied. Afterwards `meta` and every core of this node know it.
+    /// Commits a command durably and applies it. On success, `meta` and every core of this node
+    /// reflect it.
     fn propose(&self, command: MetaCommand) -> Pending<Result<Proposed, NotProposed>>;
 }
 
 /// A command that was applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposed {
-    /// What it did to the operators' data.
+    /// Its effect on the meta state.
     pub applied: Applied,
-    /// How many connections of this node it met.
+    /// The number of this node's connections that it affected.
     pub met: u64,
 }
 
-/// The one place of a node for an answer that is in memory as a whole: so many askers at a time cost no more than one.
+/// The node's single permit to hold a large response in memory, so that concurrent requests do not
+/// multiply the cost.
 #[derive(Clone, Debug, Default)]
 pub struct WholeAnswer(Rc<()>);
 
 impl WholeAnswer {
-    /// The place, unless it is taken; it is free again when what is returned is dropped.
+    /// Takes the permit if it is free. Dropping the result releases it.
     pub fn take(&self) -> Option<Self> {
         (Rc::strong_count(&self.0) == 1).then(|| self.clone())
     }
 }
 
-/// What is known of the node without asking a core.
+/// The node's status, available without querying a core.
 #[derive(Clone, Debug)]
 pub struct Facts {
-    /// How many data cores there are.
+    /// The number of data cores.
     pub cores: u16,
-    /// How far along its life the node is.
+    /// The node's lifecycle phase.
     pub phase: Phase,
-    /// Which roles it has.
+    /// The node's roles.
     pub roles: Roles,
-    /// Its data center.
+    /// The node's data center.
     pub data_center: String,
-    /// Its zone (region); a client without zone is shown the servers of this one.
+    /// The node's zone (region), which is also the default zone for discovery.
     pub zone: String,
-    /// Where its Bolt listeners are bound, with the real port.
+    /// The bound address of the Bolt listeners, with the actual port.
     pub bolt: SocketAddr,
-    /// What an operator wants clients to be told instead.
+    /// The address to give to clients instead, if one is configured.
     pub advertise: Option<Advertise>,
-    /// When the process started, in milliseconds since 1970.
+    /// The process start time, in Unix milliseconds.
     pub started_ms: u64,
-    /// What is wrong with it, though it serves.
+    /// The reasons why the node is degraded although it serves.
     pub troubles: Vec<String>,
     /// Settings that are accepted but risky or deprecated. They do not affect health.
     pub warnings: Arc<[String]>,
     /// The I/O runtime in use: `io_uring` or `epoll`.
     pub runtime: &'static str,
-    /// How much it wants clients beside the others.
+    /// The node's preference for new clients.
     pub welcome: Welcome,
     /// The other nodes of the cluster.
     pub others: Vec<NodeEntry>,
-    /// What its meta role is at, if it is one of several.
+    /// The state of the meta role, on a meta node of a cluster.
     pub raft: Option<RaftFacts>,
-    /// What its links have in common, if it is one of several.
+    /// The state shared by the node's peer links, in a cluster.
     pub cluster: Option<Arc<Local>>,
-    /// When its certificate ends, in milliseconds since 1970, if it has one.
+    /// The expiry of the TLS certificate in Unix milliseconds, if there is one.
     pub tls_ends_ms: Option<u64>,
 }
 
-/// An address for clients, chosen by an operator.
+/// The configured address for clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Advertise {
-    /// A name or an address.
+    /// A host name or IP address.
     pub host: String,
-    /// `None` for the real Bolt port.
+    /// `None` means the actual Bolt port.
     pub port: Option<u16>,
 }
 
-/// How far along its life a node is.
+/// The lifecycle phase of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// Not all ports are answered.
+    /// Some ports are not served yet.
     Starting,
-    /// At work.
+    /// Serving clients.
     Serving,
-    /// Hands its clients over; takes no new ones.
+    /// Moving its clients to other nodes and accepting no new ones.
     Draining,
 }
 
-/// Another node.
+/// Another node of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeEntry {
-    /// Which roles it has.
+    /// The node's roles.
     pub roles: Roles,
-    /// Where clients and nodes reach it.
+    /// The host at which clients and peers reach the node.
     pub host: String,
-    /// Its port for clients.
+    /// The node's Bolt port.
     pub bolt_port: u16,
-    /// Its zone.
+    /// The node's zone.
     pub zone: String,
-    /// How many client connections it has, if that is known.
+    /// The number of client connections, if known.
     pub connections: Option<u64>,
-    /// How much it wants clients beside the others.
+    /// The node's preference for new clients.
     pub welcome: Welcome,
 }
 
-/// How much a session node wants clients, those that serve the same ones taken together.
+/// How discovery ranks a session node among those that serve the same clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Welcome {
-    /// It has fewer than others: they should come here before they go elsewhere.
+    /// The node has fewer clients than the others, so new clients should prefer it.
     First,
-    /// As much as others do.
+    /// No preference.
     #[default]
     AsOthers,
-    /// It is about to leave: only where there is no other.
+    /// The node is about to leave, so it is offered only if there is no other.
     Last,
 }
 
-/// What the meta role of a node is at.
+/// The Raft state of a meta node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RaftFacts {
-    /// Whether it leads.
+    /// Whether this node is the leader.
     pub leads: bool,
-    /// Whether somebody leads, and nothing keeps this node from taking part.
+    /// Whether there is a leader and this node can participate.
     pub is_ready: bool,
 }
 
-/// A cluster as one of its nodes knows it.
+/// A cluster as one of its nodes sees it.
 #[derive(Clone, Debug)]
 pub struct ClusterFacts {
-    /// What it is called.
+    /// The cluster's name.
     pub name: String,
-    /// What tells it from others of that name, once it was founded.
+    /// The id assigned when the cluster was founded, which distinguishes clusters of the same name.
     pub id: Option<u64>,
-    /// Which node this is.
+    /// This node's id.
     pub node: NodeId,
-    /// Grows with each change of its nodes and slots.
+    /// Increases with each change of the membership or the slot table.
     pub epoch: u64,
-    /// How often it was begun anew after most meta nodes were lost.
+    /// The number of recoveries from the loss of a meta majority.
     pub generation: u32,
-    /// Up to where this node was told.
+    /// The index of the last committed log entry that this node received.
     pub place: u64,
-    /// Who leads.
+    /// The Raft leader.
     pub leader: Option<NodeId>,
-    /// Whether this node is listed, and knows what operators have set.
+    /// Whether this node is a member and has the current operator settings.
     pub is_in_step: bool,
     /// All nodes.
     pub nodes: Vec<Listed>,
-    /// Who has which slot, in numbers; nothing before a data node has joined.
+    /// A summary of the slot table. `None` until a data node has joined.
     pub slots: Option<SlotFacts>,
-    /// The Raft core of this node, if it has one.
+    /// The Raft state of this node, if it runs the meta role.
     pub health: Option<Health>,
-    /// How long commands from here took until they were committed and known here.
+    /// The time from proposing a command on this node until it is applied here.
     pub commits: Times,
 }
 
@@ -232,33 +237,33 @@ pub(crate) fn label(node: &Listed) -> String {
     format!("{} ({})", node.name, node.advertised.links)
 }
 
-/// Who has which slot, in numbers.
+/// A summary of the slot table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SlotFacts {
-    /// How many there are.
+    /// The number of slots.
     pub count: usize,
-    /// How many nodes shall have each.
+    /// The target number of nodes per slot.
     pub copies: usize,
-    /// Nodes that hand theirs over, to leave for good.
+    /// The nodes that are being drained.
     pub leaving: Vec<NodeId>,
-    /// Slots that are to have another owner.
+    /// The number of slots that are changing owner.
     pub moving: usize,
-    /// Slots whose owner has not got everything yet, and shows nobody anything new.
+    /// The number of slots whose owner is still loading and does not push yet.
     pub incomplete: usize,
-    /// Slots with a copy that is not level yet.
+    /// The number of slots with a replica that is not in sync.
     pub not_level: usize,
-    /// Slots with fewer copies than nodes could have.
+    /// The number of slots with fewer replicas than the nodes could provide.
     pub short: usize,
-    /// How many each node owns, and how many it has a copy of.
+    /// For each node, the number of slots it owns and the number it replicates.
     pub held: BTreeMap<NodeId, (usize, usize)>,
 }
 
-/// A core that gave no answer.
+/// A query that could not be completed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unanswered {
-    /// Which core, if it was one.
+    /// The core that did not respond, if that is the cause.
     pub core: Option<CoreId>,
-    /// Why, as far as it is known.
+    /// The reason.
     pub why: String,
 }
 
@@ -273,19 +278,19 @@ impl fmt::Display for Unanswered {
 
 impl std::error::Error for Unanswered {}
 
-/// A command that was not applied, as far as is known.
+/// Why a command is not known to be applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotProposed {
-    /// It was understood and not taken.
+    /// The meta state refused the command.
     #[error("{0}")]
     Refused(Refusal),
-    /// It cannot be kept over a restart, and so was not taken; says why.
+    /// The command could not be persisted, for the given reason, and was not applied.
     #[error("{0}")]
     NotStored(String),
-    /// It has no place among the commands of the cluster, as far as is known.
+    /// The command is not known to be committed.
     #[error("{0}")]
     NotCommitted(NotCommitted),
-    /// Nobody put it in order in time.
+    /// The command was not processed in time.
     #[error("{0}")]
     Unanswered(Unanswered),
 }

@@ -1,4 +1,4 @@
-//! Parameters of a request, from its address or from a form, and the words of the registry in them.
+//! Parses request parameters from a query string or a form, and the ids and addresses in them.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -9,12 +9,12 @@ use serde_json::Value;
 
 use super::reply::{Problem, check_type};
 
-/// Names and values, decoded.
+/// Decoded parameter names and values.
 #[derive(Debug, Default)]
 pub(crate) struct Params(Vec<(String, String)>);
 
 impl Params {
-    /// Of the part after the question mark. Java clients do not encode their values, so nothing here is an error.
+    /// Parses a query string. Never fails, because Java clients do not encode their values.
     pub(crate) fn of_query(query: Option<&str>) -> Self {
         let pairs = query
             .unwrap_or_default()
@@ -23,7 +23,7 @@ impl Params {
         Self(pairs.map(decode_pair).collect())
     }
 
-    /// Of a form in the body.
+    /// Parses a form in the request body.
     pub(crate) fn of_form(headers: &HeaderMap, body: &[u8]) -> Result<Self, Problem> {
         check_type(headers, "application/x-www-form-urlencoded")?;
         let body = std::str::from_utf8(body).map_err(|_| Problem::Body {
@@ -32,19 +32,20 @@ impl Params {
         Ok(Self::of_query(Some(body)))
     }
 
-    /// All of them, as they came.
+    /// All parameters in request order.
     pub(crate) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
         let pairs = self.0.iter();
         pairs.map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
-    /// The first value of this name. Absent, empty and the four letters `null`, which Java clients send for nothing, are one.
+    /// The first value of a parameter, trimmed. An empty value counts as absent, and so does
+    /// `null`, which Java clients send for no value.
     pub(crate) fn value(&self, name: &str) -> Option<&str> {
         let value = self.given(name)?.trim();
         (!value.is_empty() && value != "null").then_some(value)
     }
 
-    /// The first value of this name as it came, if it came at all.
+    /// The first value of a parameter, unmodified.
     pub(super) fn given(&self, name: &str) -> Option<&str> {
         let mut pairs = self.pairs();
         pairs
@@ -62,7 +63,7 @@ fn decode_pair(pair: &str) -> (String, String) {
     (decode(name), decode(value))
 }
 
-/// Percent-decoding that leaves alone what is no escape.
+/// Percent-decodes `text`, leaving invalid escapes unchanged.
 fn decode(text: &str) -> String {
     let mut decoded = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
@@ -92,7 +93,8 @@ fn hex(digit: u8) -> Option<u8> {
         .and_then(|digit| u8::try_from(digit).ok())
 }
 
-/// An id written as `dataId#@#instanceId#@#group`. A data id may contain the separator, so the last two count.
+/// Parses `dataId#@#instanceId#@#group`. A data id may contain the separator, so only the last two
+/// split.
 pub(crate) fn data_info_id(name: &'static str, text: &str) -> Result<DataInfoId, Problem> {
     let mut parts = text.rsplitn(3, "#@#");
     match (parts.next(), parts.next(), parts.next()) {
@@ -106,7 +108,7 @@ pub(crate) fn data_info_id(name: &'static str, text: &str) -> Result<DataInfoId,
     }
 }
 
-/// A connection written as `ip:port`, or as 6.x does, `ip:port_sessionIp:port`.
+/// Parses a connection id: `ip:port` or, as in SOFARegistry 6.x, `ip:port_sessionIp:port`.
 pub(super) fn connection(name: &'static str, text: &str) -> Result<SocketAddr, Problem> {
     let client = text.split('_').next().unwrap_or_default();
     let parsed = client.parse::<SocketAddr>().map(canonical);
@@ -116,12 +118,12 @@ pub(super) fn connection(name: &'static str, text: &str) -> Result<SocketAddr, P
     })
 }
 
-/// An IPv4 client of an IPv6 socket as the IPv4 address that it is.
+/// Converts an IPv4-mapped IPv6 address to IPv4.
 pub(super) fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
-/// An address.
+/// Parses an IP address.
 pub(super) fn ip(name: &'static str, text: &str) -> Result<IpAddr, Problem> {
     let parsed = text.trim().parse::<IpAddr>();
     parsed
@@ -132,7 +134,7 @@ pub(super) fn ip(name: &'static str, text: &str) -> Result<IpAddr, Problem> {
         })
 }
 
-/// Addresses with semicolons or commas between them.
+/// Parses IP addresses separated by semicolons or commas.
 pub(super) fn ips(name: &'static str, text: &str) -> Result<Vec<IpAddr>, Problem> {
     let parts = text
         .split([';', ','])
@@ -141,7 +143,8 @@ pub(super) fn ips(name: &'static str, text: &str) -> Result<Vec<IpAddr>, Problem
     ips.and_then(|ips| bounded(name, ips))
 }
 
-/// An application, as its registrations name it. Nothing is no name: whoever names one must not meet all at an address instead.
+/// Parses an application name. An empty name is an error, so that it cannot select all clients at
+/// an address by accident.
 pub(super) fn app(name: &'static str, text: &str) -> Result<Name, Problem> {
     let wrong = |why: String| Err(Problem::Parameter { name, why });
     match text.trim() {
@@ -159,7 +162,7 @@ pub(super) fn app(name: &'static str, text: &str) -> Result<Name, Problem> {
     }
 }
 
-/// No more addresses than a request may name.
+/// Checks the limit on addresses per request.
 pub(super) fn bounded<T>(name: &'static str, items: Vec<T>) -> Result<Vec<T>, Problem> {
     let limit = limits::HTTP_ADDRESSES_MAX;
     if items.len() > limit {
@@ -172,7 +175,7 @@ pub(super) fn bounded<T>(name: &'static str, items: Vec<T>) -> Result<Vec<T>, Pr
     }
 }
 
-/// The body as JSON.
+/// Parses the body as JSON.
 pub(super) fn json_body(headers: &HeaderMap, body: &[u8]) -> Result<Value, Problem> {
     check_type(headers, super::reply::JSON)?;
     serde_json::from_slice(body).map_err(|error| Problem::Body {

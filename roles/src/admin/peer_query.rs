@@ -1,7 +1,8 @@
 //! The queries that one node's admin server sends to another node.
 //!
-//! They are separate from the code that answers them because the `Node` trait sends them. They are
-//! serialized on peer links, so the order of variants and fields is fixed.
+//! They are defined apart from the code that answers them, because both that code and the
+//! `AdminNode` trait depend on them. They are serialized on peer links, so the order of variants
+//! and fields is fixed.
 
 use std::net::SocketAddr;
 
@@ -9,22 +10,22 @@ use rollcall_core::model::names::DataInfoId;
 use rollcall_core::protocol::dns::Sought;
 use serde::{Deserialize, Serialize};
 
-/// What one node asks of another for somebody who asked it.
+/// A query that a node sends to a peer on behalf of a caller.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Digest {
-    /// Who registered for a service on the connections of that node.
+    /// A service's registrations on the peer's connections.
     Registrations(Kinds, DataInfoId),
-    /// A service with all its publishers, if it lies there.
+    /// A service with all its publishers, if the peer stores it.
     Datum(DataInfoId),
-    /// The names of the services that lie there and have publishers, of the group of this one.
+    /// The names of the peer's services that have publishers, in the tenant and group of this id.
     Services(DataInfoId),
-    /// What the console shows of it.
+    /// The peer's part of a survey.
     Console(Survey),
-    /// What lies there that these names may mean.
+    /// The peer's services that match these DNS names.
     Named(Vec<Sought>),
 }
 
-/// Which kinds of registrations are asked for.
+/// The kinds of registrations to include.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Kinds {
     pub(super) subscribers: bool,
@@ -32,46 +33,46 @@ pub struct Kinds {
     pub(super) publishers: bool,
 }
 
-/// What is asked.
+/// A query that is sent to every node, and whose results are merged.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Survey {
-    /// Which services there are.
+    /// One page of services.
     Services(Search),
-    /// Who publishes one, and who subscribes to it.
+    /// The publishers and subscribers of one service.
     Service(DataInfoId),
-    /// Who is connected.
+    /// One page of client connections.
     Connections(Wanted),
-    /// Which services change most, with this in their names.
+    /// The most frequently changing services whose names contain this text.
     Busiest(String),
-    /// How many clients subscribe to each of these.
+    /// The number of subscribers of each of these services.
     Followed(Vec<DataInfoId>),
-    /// How busy its cores are.
+    /// The counters of each core.
     Load,
 }
 
-/// Which services are meant.
+/// Selects a page of services.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Search {
-    /// What stands in their names, in any case.
+    /// A case-insensitive substring of the name.
     pub(super) named: String,
-    /// Only those behind this one.
+    /// The page starts after this id.
     pub(super) after: String,
 }
 
-/// Which connections are meant; what is empty means all.
+/// Selects a page of connections. An empty field matches everything.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Wanted {
-    /// An address, with or without port, or how it begins.
+    /// An address, with or without a port, or a prefix of one.
     pub(super) address: String,
-    /// All of it, or what stands in it in any case.
+    /// The application name.
     pub(super) app: Text,
     pub(super) zone: String,
     pub(super) protocol: String,
-    /// Only those behind this one.
+    /// The page starts after this address.
     pub(super) after: Option<SocketAddr>,
 }
 
-/// A text to look for.
+/// A case-insensitive substring, or an exact value.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Text {
     Part(String),

@@ -1,4 +1,5 @@
-//! Answers and errors as HTTP: every error is JSON of the shape of 5.4.2's results and says what is wrong.
+//! Builds HTTP responses. Every error is JSON in the result format of SOFARegistry 5.4.2, with a
+//! message that gives the cause.
 
 use std::time::Duration;
 
@@ -13,14 +14,15 @@ use super::node::{NotProposed, Unanswered};
 pub(crate) const JSON: &str = "application/json";
 pub(crate) const TEXT: &str = "text/plain";
 
-/// What an endpoint makes, for those who are choosy.
+/// The content types that a route can return, for checking the `Accept` header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Makes {
     Json,
     Text,
-    /// Text that 5.4.2 declares as JSON; whoever asks for text gets it as that.
+    /// Text that is labelled as JSON, as in SOFARegistry 5.4.2, unless the client accepts only
+    /// text.
     Either,
-    /// Whatever is asked for.
+    /// The `Accept` header is not checked.
     Anything,
 }
 
@@ -35,14 +37,14 @@ impl Makes {
     }
 }
 
-/// The shape of `Result` and `CommonResponse` in 5.4.2.
+/// The format of `Result` and `CommonResponse` in SOFARegistry 5.4.2.
 #[derive(Serialize)]
 pub(super) struct Outcome<'a> {
     pub(super) success: bool,
     pub(super) message: Option<&'a str>,
 }
 
-/// The shape of `GenericResponse` in 6.x.
+/// The format of `GenericResponse` in SOFARegistry 6.x.
 #[derive(Serialize)]
 pub(super) struct OutcomeWith<'a, T> {
     pub(super) success: bool,
@@ -50,7 +52,7 @@ pub(super) struct OutcomeWith<'a, T> {
     pub(super) data: T,
 }
 
-/// Why a request is not served.
+/// Why a request failed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Problem {
     #[error("no such path on this port: {path}")]
@@ -127,7 +129,7 @@ impl Problem {
         response
     }
 
-    /// The answer to OPTIONS: what another method would have been allowed.
+    /// The response to an OPTIONS request: 204 with the allowed methods if the path exists.
     pub(super) fn into_options(self) -> Response {
         let is_known = matches!(self, Self::MethodNotAllowed { .. });
         let mut response = self.into_response();
@@ -156,7 +158,7 @@ impl From<Interrupted> for Problem {
     }
 }
 
-/// An answer whose body is there.
+/// A response with a complete body.
 pub(crate) fn typed(content_type: &'static str, body: impl Into<bytes::Bytes>) -> Response {
     typed_body(content_type, Body::whole(body))
 }
@@ -184,7 +186,7 @@ pub(crate) fn json_with(status: StatusCode, value: &impl Serialize) -> Response 
     response
 }
 
-/// `{"success":true,"message":null}`, as all changes at meta are answered.
+/// `{"success":true,"message":null}`: the response to a successful change on the meta port.
 pub(super) fn success() -> Response {
     json(&Outcome {
         success: true,
@@ -192,7 +194,7 @@ pub(super) fn success() -> Response {
     })
 }
 
-/// A request that was understood and not followed: 200, as in SOFARegistry, with the reason.
+/// The response to a valid but refused request: status 200, as in SOFARegistry, with the reason.
 pub(super) fn refused(why: &str) -> Response {
     let outcome = Outcome {
         success: false,
@@ -201,22 +203,24 @@ pub(super) fn refused(why: &str) -> Response {
     with_note(json(&outcome), Came::Refused(why.to_owned()))
 }
 
-/// What a change came to, beside its answer; without it, it is applied and met nobody in particular.
+/// The result of a change, attached to its response. A response without one means that the change
+/// was applied and affected no clients.
 #[derive(Clone)]
 pub(crate) enum Came {
-    /// Applied, to so many connections, and publishers that awaited one.
+    /// Applied to this many connections and recovered publishers awaiting their client.
     Met(u64),
-    /// Not applied.
+    /// Refused for this reason.
     Refused(String),
 }
 
-/// An answer with a note for whoever writes down what became of the request; the client does not see it.
+/// Attaches the result for the audit log and the console. It is not sent to the client.
 pub(super) fn with_note(mut response: Response, came: Came) -> Response {
     response.extensions_mut().insert(came);
     response
 }
 
-/// The answer to a command: refusals are ordinary answers, silence is not.
+/// Splits the result of a proposal: a refusal becomes a normal response, and any other failure an
+/// error.
 pub(super) fn of_command<T>(result: Result<T, NotProposed>) -> Result<Result<T, Refusal>, Problem> {
     match result {
         Ok(applied) => Ok(Ok(applied)),
@@ -229,7 +233,8 @@ pub(super) fn of_command<T>(result: Result<T, NotProposed>) -> Result<Result<T, 
     }
 }
 
-/// Whether the client takes what the endpoint makes. No Accept header takes everything.
+/// Checks that the client accepts the route's content type. Without an `Accept` header it accepts
+/// all.
 pub(super) fn check_accept(headers: &HeaderMap, makes: Makes) -> Result<(), Problem> {
     let types = makes.types();
     let is_wanted = |header: &HeaderValue| {
@@ -244,7 +249,7 @@ pub(super) fn check_accept(headers: &HeaderMap, makes: Makes) -> Result<(), Prob
     Err(Problem::NotAcceptable { makes: types })
 }
 
-/// Whether JSON is refused and text is wanted.
+/// Whether the client does not accept JSON.
 pub(super) fn wants_text(headers: &HeaderMap) -> bool {
     check_accept(headers, Makes::Json).is_err()
 }
@@ -265,7 +270,7 @@ fn takes(range: &str, made: &str) -> bool {
     covers && !is_refused
 }
 
-/// The type of a body, if told, must be the one that is read. A client that tells none is believed.
+/// Checks the request's `Content-Type`. A request without one passes.
 pub(super) fn check_type(headers: &HeaderMap, takes: &'static str) -> Result<(), Problem> {
     let Some(given) = headers.get(CONTENT_TYPE) else {
         return Ok(());

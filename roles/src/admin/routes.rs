@@ -1,4 +1,4 @@
-//! The paths of the three ports, as tables: method, pattern, what is made, whether it changes something, who answers.
+//! The route tables of the three ports: method, path pattern, content type, priority and handler.
 
 mod console;
 
@@ -16,11 +16,11 @@ use super::endpoint::{
 };
 use super::reply::{Makes, Problem};
 
-/// One line of a table.
+/// An entry of a route table.
 #[derive(Debug)]
 pub(super) struct Route {
     pub(super) method: Method,
-    /// At most one segment is `{…}` and matches anything.
+    /// The path pattern. At most one segment is `{…}`, which matches any non-empty segment.
     pub(super) path: &'static str,
     pub(super) makes: Makes,
     pub(super) urgency: Urgency,
@@ -28,12 +28,13 @@ pub(super) struct Route {
 }
 
 impl Route {
-    /// Whether operators change something here. Such requests need a right and are logged; HEAD does not reach them.
+    /// Whether the route changes something. Such requests need permission, are audited, and are
+    /// never triggered by HEAD.
     pub(super) fn changes(&self) -> bool {
         matches!(self.endpoint, Endpoint::Change(_))
     }
 
-    /// What somebody must be able to do who asks this.
+    /// The admin role that the route requires.
     pub(super) fn needs(&self) -> Power {
         match self.endpoint {
             Endpoint::Change(change) => change.needs(),
@@ -43,14 +44,15 @@ impl Route {
     }
 }
 
-/// A route and what stood in the place of its `{…}`.
+/// A route and the segment that matched its `{…}`.
 #[derive(Debug)]
 pub(super) struct Found {
     pub(super) route: &'static Route,
     pub(super) capture: String,
 }
 
-/// The route of a request. A trailing slash is no other path, and HEAD is GET where nothing is changed.
+/// Finds a request's route. A trailing slash is ignored, and HEAD matches GET routes that change
+/// nothing.
 pub(super) fn find(role: Role, method: &Method, path: &str) -> Result<Found, Problem> {
     let trimmed = path
         .strip_suffix('/')
@@ -84,7 +86,8 @@ pub(super) fn find(role: Role, method: &Method, path: &str) -> Result<Found, Pro
     }
 }
 
-/// What stands in the place of the pattern's `{…}`, or nothing in a pattern without; `None` if the path is another.
+/// Matches `path` against `pattern` and returns the segment at its `{…}`, or an empty string if it
+/// has none.
 fn capture<'a>(pattern: &str, path: &'a str) -> Option<&'a str> {
     let mut captured = "";
     let mut segments = path.split('/');
@@ -127,7 +130,7 @@ const fn get(path: &'static str, makes: Makes, endpoint: Endpoint) -> Route {
     }
 }
 
-/// What clients and platforms ask, who must have an answer however busy the port is.
+/// A route for clients and probes, which must be served even when the port is overloaded.
 const fn vital(path: &'static str, makes: Makes, endpoint: Endpoint) -> Route {
     Route {
         method: Method::GET,
@@ -138,7 +141,7 @@ const fn vital(path: &'static str, makes: Makes, endpoint: Endpoint) -> Route {
     }
 }
 
-/// A question whose body says what is asked.
+/// A read-only POST route, whose parameters are in the body.
 const fn ask(path: &'static str, endpoint: Endpoint) -> Route {
     Route {
         method: Method::POST,
@@ -214,7 +217,7 @@ static SESSION_COMMON: &[Route] = &common(Role::Session);
 static META_COMMON: &[Route] = &common(Role::Meta);
 static DATA_COMMON: &[Route] = &common(Role::Data);
 
-/// As other servers of Nacos clients have it, in the words of versions 2 and 3.
+/// The admin routes of Nacos versions 2 and 3.
 static NACOS: &[Route] = &[
     view("/nacos/v2/core/loader/current", View::Current),
     view("/nacos/v2/core/loader/cluster", View::Cluster),
@@ -289,7 +292,7 @@ const fn away(method: Method, path: &'static str, which: Move) -> Route {
     }
 }
 
-/// Whether operators ask this, though it is asked where clients of Nacos are served.
+/// Whether a path requested on the Nacos port belongs to the admin API.
 pub(crate) fn is_for_operators(path: &str) -> bool {
     NACOS.iter().any(|route| route.path == path)
 }
@@ -489,7 +492,7 @@ static META: &[Route] = &[
         Makes::Json,
         Meta(MetaEndpoint::PushSwitch),
     ),
-    // "open" opens the switch that stops pushing.
+    // "open" turns on the switch that stops pushes.
     change(
         Method::GET,
         "/stopPushDataSwitch/open",

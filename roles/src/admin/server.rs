@@ -30,7 +30,7 @@ use super::reply::{self, Problem};
 use super::routes::{self, Found};
 use super::{Role, auth, gather};
 
-/// The answering side of all ports of a node.
+/// The state shared by all admin ports of a node.
 pub struct Admin {
     node: Rc<dyn Node>,
     pub(super) access: Access,
@@ -43,7 +43,7 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// Answers for `node`, with changes allowed by `access`.
+    /// Creates the server for `node` with the given access policy.
     pub fn new(node: Rc<dyn Node>, access: Access) -> Rc<Self> {
         Rc::new(Self {
             node,
@@ -57,7 +57,8 @@ impl Admin {
         })
     }
 
-    /// Begins to answer on a port, from which `to_clients` leads to where services are told. The returned server is stopped by its owner.
+    /// Starts serving the port of `role`. Connections that request a path matching `is_client_path`
+    /// are handed over through `to_clients`. The caller stops the returned server.
     pub fn serve(
         self: &Rc<Self>,
         role: Role,
@@ -75,13 +76,13 @@ impl Admin {
             HttpLimits::default().with_connections(crate::runtime::host::http_connections());
         let server = HttpServer::start(listeners, limits, door.clone())?;
         if let Some(to_clients) = to_clients {
-            // Whoever has asked for services may ask for something else then.
+            // A connection that was handed over comes back if it then requests an admin path.
             server.take_in(to_clients, door);
         }
         Ok(server)
     }
 
-    /// Writes down for the console what becomes of the node, for as long as it lives.
+    /// The task that records the node's history for the console. It never finishes.
     pub(crate) fn remember(&self) -> impl Future<Output = ()> + use<> {
         console::keep(Rc::clone(&self.chronicle), Rc::clone(&self.node))
     }
@@ -114,7 +115,7 @@ impl Admin {
         Ok(Admitted::Here { known, urgency })
     }
 
-    /// Has a request for services answered where clients are served, if whoever asks may come there.
+    /// Hands a client API request over to a data core, if the client is allowed.
     fn lead_to_clients(
         &self,
         to_clients: Option<&Passage>,
@@ -129,7 +130,8 @@ impl Admin {
         Ok(Admitted::There(to_clients.clone()))
     }
 
-    /// The answer to an allowed request; a failure becomes a JSON error.
+    /// Serves an admitted request. A failure becomes a JSON error or, in the console, an error
+    /// page.
     async fn serve_known(&self, role: Role, known: Known, request: Request) -> Response {
         let Known { found, right } = known;
         let Found { route, capture } = found;
@@ -167,7 +169,7 @@ impl Admin {
         *self.answered.borrow_mut().entry(key).or_default() += 1;
     }
 
-    /// The table of contents: what each endpoint is answered by.
+    /// Calls the endpoint's handler.
     async fn dispatch(
         &self,
         role: Role,
@@ -280,7 +282,7 @@ impl Admin {
         }
     }
 
-    /// The same for what operators change.
+    /// Calls the handler of a change.
     async fn change(&self, change: Change, asked: &Asked) -> Result<Response, Problem> {
         let node = &*self.node;
         match change {
@@ -313,7 +315,7 @@ impl Admin {
     async fn metrics(&self) -> Result<Response, Problem> {
         let facts = self.node.facts();
         let stats = match facts.phase {
-            // Nothing has happened yet.
+            // The cores have no counters yet.
             Phase::Starting => Vec::new(),
             Phase::Serving | Phase::Draining => gather::stats(&*self.node).await?,
         };
@@ -337,7 +339,7 @@ impl fmt::Debug for Admin {
     }
 }
 
-/// A port of a node, for one role.
+/// The HTTP service of one role's port.
 #[derive(Clone)]
 pub(super) struct Door {
     pub(super) admin: Rc<Admin>,
@@ -347,7 +349,7 @@ pub(super) struct Door {
     pub(super) is_client_path: fn(&str) -> bool,
 }
 
-/// What the head of a request tells: where it goes, and by what right.
+/// The route and permissions determined from a request's head.
 pub(super) struct Known {
     found: Found,
     right: Right,

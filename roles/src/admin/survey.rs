@@ -1,7 +1,8 @@
-//! What pages, and `rollcall top`, ask of every node of the cluster, and what each tells: a page of rows at most, however many there are.
+//! Cluster-wide queries for the console and the admin API. Each node returns at most one page of
+//! rows, however many match.
 //!
-//! Rows are in order. What is among the first of all is among the first of each node that has it, so whoever asked puts the answers together and
-//! needs no more.
+//! Rows are sorted. A row on the first page overall is also on the first page of every node that
+//! has it, so merging those pages is enough.
 
 pub(super) mod busiest;
 pub(super) mod connections;
@@ -21,7 +22,7 @@ use super::node::{Node, Unanswered};
 use super::peer_query::{Digest, Survey};
 use load::Load;
 
-/// What this node has to say to it, as JSON; nothing if not all of its cores do.
+/// This node's result as JSON, or `None` if a core does not respond.
 pub(crate) async fn answer(node: &dyn Node, survey: &Survey) -> Option<Vec<u8>> {
     let json = match survey {
         Survey::Services(search) => serde_json::to_vec(&services::here(node, search).await.ok()?),
@@ -36,11 +37,11 @@ pub(crate) async fn answer(node: &dyn Node, survey: &Survey) -> Option<Vec<u8>> 
     json.ok()
 }
 
-/// What the nodes of a cluster told.
+/// The results of a survey.
 pub(crate) struct Told<T> {
-    /// By the name of the node; a node alone has none.
+    /// Each result with its node's name, which is empty on a standalone node.
     pub(crate) by: Vec<(Name, T)>,
-    /// Who did not.
+    /// The nodes that did not respond.
     pub(crate) silent: Vec<Name>,
 }
 
@@ -85,7 +86,8 @@ impl<T> Told<T> {
     }
 }
 
-/// The first rows in order behind a mark, however many come: a page, and one row that tells whether there is another.
+/// The lowest-keyed rows of any number of inserted ones: one page, plus one row that shows whether
+/// another page follows.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct First<K: Ord, T> {
     pub(super) rows: BTreeMap<K, T>,
@@ -98,7 +100,7 @@ impl<K: Ord + Clone, T> First<K, T> {
         }
     }
 
-    /// The place of this row, if it is among the first.
+    /// The entry for `key`, or `None` if it falls beyond the page.
     pub(super) fn entry(&mut self, key: K) -> Option<Entry<'_, K, T>> {
         if self.rows.len() > limits::CONSOLE_ROWS_MAX && !self.rows.contains_key(&key) {
             if self
@@ -113,7 +115,7 @@ impl<K: Ord + Clone, T> First<K, T> {
         Some(self.rows.entry(key))
     }
 
-    /// The rows of one page, and the last of them if more follow.
+    /// The rows of the page, and its last key if more rows follow.
     pub(super) fn page(mut self) -> (BTreeMap<K, T>, Option<K>) {
         if self.rows.len() <= limits::CONSOLE_ROWS_MAX {
             return (self.rows, None);

@@ -1,4 +1,4 @@
-//! What the three ports answer, compared with what SOFARegistry 5.4.2 and 6.6.3 were seen to answer.
+//! Tests of the three ports, against responses captured from SOFARegistry 5.4.2 and 6.6.3.
 
 mod clients;
 mod console;
@@ -36,7 +36,7 @@ const DATA: Role = Role::Data;
 
 const ECHO: &str = "com.example.golden.Echo%23%40%23DEFAULT_INSTANCE_ID%23%40%23DEFAULT_GROUP";
 
-/// An answer as a client sees it.
+/// A response as a client receives it.
 #[derive(Debug)]
 struct Seen {
     status: StatusCode,
@@ -60,7 +60,7 @@ impl Seen {
     }
 }
 
-/// A port as one client sees it.
+/// One client's connection to a port.
 struct Port {
     admin: Rc<Admin>,
     role: Role,
@@ -87,7 +87,7 @@ impl Port {
         self
     }
 
-    /// Asks through TLS.
+    /// Marks the connection as TLS.
     fn sealed(self) -> Self {
         Self {
             is_sealed: true,
@@ -143,7 +143,7 @@ impl Port {
     }
 }
 
-/// Runs what waits for nobody.
+/// Runs a future that is immediately ready.
 fn now<T>(future: impl Future<Output = T>) -> T {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(value) => value,

@@ -1,4 +1,5 @@
-//! `rollcall drain`, `copies`, `moves`, `center`, `meta` and `backup`: what operators tell a running cluster from a shell.
+//! The commands that change a running cluster: `rollcall drain`, `copies`, `moves`, `center`,
+//! `access`, `meta`, `backup` and `restore`.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -12,9 +13,9 @@ use serde_json::{Value, json};
 use crate::cli::status::{self, Status, StatusError};
 use crate::runtime::admin_client::Door;
 
-/// Where a node tells and takes what operators have set.
+/// The path for backing up and restoring the operator settings.
 const BACKUP: &str = "/api/operators";
-/// How often a node is asked how far it is.
+/// The interval at which progress is polled.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// The response to a change.
@@ -34,7 +35,7 @@ struct AddedKey {
 /// A backup: lists of settings, by kind.
 type Backup = BTreeMap<String, Vec<Value>>;
 
-/// From where a cluster goes on.
+/// The point from which a recovered cluster continues.
 #[derive(Deserialize)]
 struct Resumed {
     generation: u32,
@@ -43,7 +44,7 @@ struct Resumed {
 }
 
 impl Door {
-    /// Has a node hand over all that it keeps, and tells how far that is until nothing is left.
+    /// Drains a node, and reports progress until it holds no slots.
     pub fn drain<E: From<StatusError>>(
         &self,
         node: &str,
@@ -68,8 +69,8 @@ impl Door {
         tell(&format!("{node} is drained and can be stopped permanently"))
     }
 
-    /// The status of the cluster once that is at rest, or as it is when patience ends. Tells what is waited for, whenever that changes; a node
-    /// that does not answer yet is among that.
+    /// Waits until the cluster is stable or `timeout` has passed, and returns its status. Reports
+    /// what it is waiting for whenever that changes, including a node that is not reachable yet.
     pub fn await_rest(
         &self,
         patience: Duration,
@@ -94,34 +95,35 @@ impl Door {
         }
     }
 
-    /// Has a node that was drained take part again.
+    /// Lets a drained node hold slots again.
     pub fn undrain(&self, node: &str) -> Result<(), StatusError> {
         self.order(&format!("/api/cluster/undrain?node={}", escaped(node)))
     }
 
-    /// Has each service kept on so many nodes.
+    /// Sets how many nodes store each service.
     pub fn set_copies(&self, count: u8) -> Result<(), StatusError> {
         self.order(&format!("/api/cluster/copies?count={count}"))
     }
 
-    /// Has slots stay where they are, or go on to where they should be.
+    /// Pauses or resumes rebalancing.
     pub fn pause_moves(&self, pause: bool) -> Result<(), StatusError> {
         let word = if pause { "pause" } else { "resume" };
         self.order(&format!("/api/cluster/moves/{word}"))
     }
 
-    /// Has subscribers of scope global see another data center, too, where clients connect to these servers.
+    /// Adds a remote data center with these servers. Subscribers with global scope see its
+    /// services.
     pub fn add_center(&self, name: &str, servers: &str) -> Result<(), StatusError> {
         let (name, servers) = (escaped(name), escaped(servers));
         self.order(&format!("/api/centers/add?name={name}&servers={servers}"))
     }
 
-    /// Has them see it no more.
+    /// Removes a remote data center.
     pub fn remove_center(&self, name: &str) -> Result<(), StatusError> {
         self.order(&format!("/api/centers/remove?name={}", escaped(name)))
     }
 
-    /// Makes a key with these rights to publish and to subscribe; tells its secret.
+    /// Adds an access key with these permissions, and returns the text that shows its secret.
     pub fn add_key(
         &self,
         name: &str,
@@ -139,12 +141,12 @@ impl Door {
         Ok(format!("access key  {name}\nsecret key  {secret}\n"))
     }
 
-    /// Has a key let nobody in any more.
+    /// Revokes an access key.
     pub fn remove_key(&self, name: &str) -> Result<(), StatusError> {
         self.order(&format!("/api/access/remove?name={}", escaped(name)))
     }
 
-    /// All keys, as JSON.
+    /// All access keys, as JSON.
     pub fn keys(&self) -> Result<String, StatusError> {
         let json = self.ask("GET", "/api/access", "")?;
         let keys: Vec<Value> = self.parse(&json)?;
@@ -155,12 +157,12 @@ impl Door {
         }
     }
 
-    /// Has a node run meta.
+    /// Starts the meta role on a node.
     pub fn add_meta(&self, node: &str) -> Result<(), StatusError> {
         self.order(&format!("/api/cluster/meta/add?node={}", escaped(node)))
     }
 
-    /// Has a node run meta no more.
+    /// Stops the meta role on a node.
     pub fn remove_meta(&self, node: &str) -> Result<(), StatusError> {
         self.order(&format!("/api/cluster/meta/remove?node={}", escaped(node)))
     }
@@ -175,7 +177,7 @@ impl Door {
         })
     }
 
-    /// Has the cluster go on from what this node holds; tells from where.
+    /// Recovers the cluster from this node's state, and returns a report for the operator.
     pub fn recover(&self) -> Result<String, StatusError> {
         let resumed = self.outcome("/api/cluster/meta/recover", "")?;
         let Resumed {
@@ -190,7 +192,7 @@ impl Door {
         ))
     }
 
-    /// What operators have set, as JSON.
+    /// The operator settings, as JSON.
     pub fn back_up(&self) -> Result<String, StatusError> {
         let json = self.ask("GET", BACKUP, "")?;
         if self.parse::<Backup>(&json)?.contains_key("values") {
@@ -200,7 +202,8 @@ impl Door {
         }
     }
 
-    /// Sets what a backup holds, one thing at a time, as all of it may be too long for one request. Tells how many there were.
+    /// Restores a backup and returns the number of settings. Each is sent separately, because the
+    /// whole backup may be too large for one request.
     pub fn restore(&self, backup: &str) -> Result<usize, StatusError> {
         let parts: Backup = serde_json::from_str(backup).map_err(|why| {
             StatusError::Refused(format!(
@@ -254,7 +257,7 @@ impl Door {
     }
 }
 
-/// As a value in the query of a URL.
+/// Percent-encodes a value for a URL's query string.
 pub(crate) fn escaped(text: &str) -> String {
     let escape = |byte: u8| match byte {
         b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' => {

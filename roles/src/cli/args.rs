@@ -20,7 +20,7 @@ use crate::cli::error::Error;
 
 pub use flags::Flags;
 
-/// What was typed.
+/// The parsed command line.
 #[derive(Debug, Parser)]
 #[command(
     name = "rollcall",
@@ -28,7 +28,7 @@ pub use flags::Flags;
     about = "A service registry for SOFARegistry, Nacos, DNS and HTTP clients"
 )]
 pub struct LowArgs {
-    /// What to do; `serve` where nothing is said.
+    /// The command; `serve` by default.
     #[command(subcommand)]
     pub command: Option<Command>,
     /// The flags of every command.
@@ -58,7 +58,7 @@ fn group_help(error: &clap::Error) -> Option<String> {
     Some(group.render_help().to_string())
 }
 
-/// What to do.
+/// A top-level command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Subcommand)]
 pub enum Command {
     /// Run a node until SIGTERM or SIGINT (the default command)
@@ -83,7 +83,7 @@ pub enum Command {
         /// Wait up to SECONDS until the cluster is healthy and fully replicated
         #[arg(long, value_name = "SECONDS")]
         wait: Option<u64>,
-        /// As which node
+        /// The node to contact
         #[command(flatten)]
         door: DoorArgs,
     },
@@ -92,7 +92,7 @@ pub enum Command {
         /// Print one snapshot as text (the default if standard output is not a terminal)
         #[arg(long)]
         once: bool,
-        /// Through which node
+        /// The node to contact
         #[command(flatten)]
         door: DoorArgs,
     },
@@ -103,7 +103,7 @@ pub enum Command {
         /// Cancel the drain, so that the node takes slots again
         #[arg(long)]
         cancel: bool,
-        /// Through which node
+        /// The node to contact
         #[command(flatten)]
         door: DoorArgs,
     },
@@ -112,13 +112,13 @@ pub enum Command {
         /// Number of replicas, including the owner: 1 to 7
         #[arg(value_name = "N")]
         count: u8,
-        /// Through which node
+        /// The node to contact
         #[command(flatten)]
         door: DoorArgs,
     },
     /// Add, remove, replace or recover meta (Raft) members
     Meta {
-        /// What they shall do
+        /// The subcommand
         #[command(subcommand)]
         order: MetaOrder,
     },
@@ -127,19 +127,19 @@ pub enum Command {
         /// What to do with rebalancing
         #[arg(value_name = "ACTION")]
         wish: Moves,
-        /// Through which node
+        /// The node to contact
         #[command(flatten)]
         door: DoorArgs,
     },
     /// Add or remove a remote data center
     Center {
-        /// What is to change
+        /// The subcommand
         #[command(subcommand)]
         order: CenterOrder,
     },
     /// Print the operator settings as JSON
     Backup {
-        /// Through which node
+        /// The node to contact
         #[command(flatten)]
         door: DoorArgs,
     },
@@ -148,23 +148,23 @@ pub enum Command {
         /// File written by `rollcall backup`
         #[arg(value_name = "FILE")]
         file: PathBuf,
-        /// Through which node
+        /// The node to contact
         #[command(flatten)]
         door: DoorArgs,
     },
     /// Manage access keys and their permissions
     Access {
-        /// What is to change
+        /// The subcommand
         #[command(subcommand)]
         order: AccessOrder,
     },
     /// Create and revoke TLS certificates
     Tls {
-        /// Which
+        /// The subcommand
         #[command(subcommand)]
         order: TlsOrder,
     },
-    /// What clients do
+    /// The client commands
     #[command(flatten)]
     Client(ClientOrder),
     /// Run a local demo with nodes, publishers and subscribers
@@ -186,12 +186,12 @@ pub enum Command {
     },
 }
 
-/// What clients do, from a shell.
+/// The commands that act as a client or inspect clients.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum ClientOrder {
     /// Register a provider of a service for as long as this command runs
     Publish {
-        /// Which
+        /// The service
         #[command(flatten)]
         service: ServiceArgs,
         /// Address that subscribers receive, such as 10.0.0.7:12200
@@ -203,7 +203,7 @@ pub enum ClientOrder {
     },
     /// Print the providers of a service, then each one added (+) or removed (-)
     Subscribe {
-        /// Which
+        /// The service
         #[command(flatten)]
         service: ServiceArgs,
         /// Print the current providers, one per line, and exit
@@ -212,16 +212,16 @@ pub enum ClientOrder {
     },
     /// Show the publishers and subscribers of a service on all nodes
     Show {
-        /// Which
+        /// The service
         #[command(flatten)]
         service: ServiceName,
-        /// Which node tells
+        /// The node to contact
         #[command(flatten)]
         node: SessionArgs,
     },
     /// List the clients connected to a node
     Clients {
-        /// Of which
+        /// The node to contact
         #[command(flatten)]
         node: SessionArgs,
     },
@@ -230,7 +230,7 @@ pub enum ClientOrder {
         /// Client address: IP for all its connections, or IP:PORT for one
         #[arg(value_name = "ADDRESS")]
         address: String,
-        /// Of which node
+        /// The node to contact
         #[command(flatten)]
         node: SessionArgs,
     },
@@ -245,7 +245,7 @@ pub enum ClientOrder {
     },
 }
 
-/// What becomes of the access keys.
+/// The subcommands of `rollcall access`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum AccessOrder {
     /// Create an access key, or replace its permissions, and print its secret
@@ -274,7 +274,7 @@ pub enum AccessOrder {
         /// Create the first key even though it locks out connected clients
         #[arg(long)]
         anyway: bool,
-        /// Through which node
+        /// The node to contact
         #[command(flatten)]
         door: DoorArgs,
     },
@@ -282,19 +282,19 @@ pub enum AccessOrder {
     RemoveKey {
         /// Name of the key
         name: String,
-        /// Through which node
+        /// The node to contact
         #[command(flatten)]
         door: DoorArgs,
     },
     /// Print all access keys and their permissions as JSON
     List {
-        /// From which node
+        /// The node to contact
         #[command(flatten)]
         door: DoorArgs,
     },
 }
 
-/// Which certificates are made, or count no more.
+/// The subcommands of `rollcall tls`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum TlsOrder {
     /// Create the certificate authorities of a cluster and its first certificates
@@ -333,7 +333,7 @@ pub enum TlsOrder {
     },
 }
 
-/// What becomes of the other data centers.
+/// The subcommands of `rollcall center`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum CenterOrder {
     /// Add a remote data center, or replace its addresses
@@ -343,7 +343,7 @@ pub enum CenterOrder {
         /// Some nodes of that data center
         #[arg(value_name = "http://HOST[:PORT],…")]
         servers: String,
-        /// Through which node
+        /// The node to contact
         #[command(flatten)]
         door: DoorArgs,
     },
@@ -351,20 +351,20 @@ pub enum CenterOrder {
     Remove {
         /// Name of the data center
         name: String,
-        /// Through which node
+        /// The node to contact
         #[command(flatten)]
         door: DoorArgs,
     },
 }
 
-/// What becomes of the meta nodes.
+/// The subcommands of `rollcall meta`.
 #[derive(Clone, Debug, PartialEq, Eq, Subcommand)]
 pub enum MetaOrder {
     /// Make a running node a meta member
     Add {
         /// Name, id or address of the node, as shown by `rollcall status`
         node: String,
-        /// Through which node
+        /// The node to contact
         #[command(flatten)]
         door: DoorArgs,
     },
@@ -372,7 +372,7 @@ pub enum MetaOrder {
     Remove {
         /// Name, id or address of the node; use the id if the node is down
         node: String,
-        /// Through which node
+        /// The node to contact
         #[command(flatten)]
         door: DoorArgs,
     },
@@ -382,7 +382,7 @@ pub enum MetaOrder {
         old: String,
         /// Name, id or address of the node to add
         new: String,
-        /// Through which node
+        /// The node to contact
         #[command(flatten)]
         door: DoorArgs,
     },
@@ -391,16 +391,16 @@ pub enum MetaOrder {
         /// Carry out the recovery; without this flag nothing is changed
         #[arg(long)]
         yes: bool,
-        /// The node to go on from: the one that has written most
+        /// The node to recover from, which should have the highest log index
         #[command(flatten)]
         door: DoorArgs,
     },
 }
 
-/// Where clients ask over HTTP, for servers as for services.
+/// The default address of the session HTTP port, which serves discovery and the client API.
 const CLIENTS: &str = "127.0.0.1:9603";
 
-/// Which service is meant.
+/// The arguments that identify a service.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct ServiceName {
     /// Service name (dataId), such as com.example.Echo
@@ -414,7 +414,7 @@ pub struct ServiceName {
     pub instance_id: String,
 }
 
-/// Which node tells of services and clients.
+/// The session node to query.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct SessionArgs {
     /// Session HTTP port of the node; prefix with https:// for TLS
@@ -422,10 +422,10 @@ pub struct SessionArgs {
     pub http: String,
 }
 
-/// A service, and through which node it is reached.
+/// A service, and the node through which to reach it.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct ServiceArgs {
-    /// Which
+    /// The service
     #[command(flatten)]
     pub name: ServiceName,
     /// Session or Nacos HTTP port of any node; prefix with https:// for TLS
@@ -433,7 +433,7 @@ pub struct ServiceArgs {
     pub http: String,
 }
 
-/// Through which node operators speak to a cluster.
+/// The node that receives an admin command.
 #[derive(Args, Clone, Debug, PartialEq, Eq)]
 pub struct DoorArgs {
     /// Session, meta or data HTTP port of any node; prefix with https:// for TLS
@@ -441,7 +441,7 @@ pub struct DoorArgs {
     pub http: String,
 }
 
-/// What slots shall do.
+/// The argument of `rollcall moves`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Moves {
     /// Keep slots on their current nodes

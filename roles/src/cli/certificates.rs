@@ -1,7 +1,7 @@
-//! `rollcall tls`: certificates for whoever has no authority of their own.
+//! `rollcall tls`: issues certificates for operators who have no certificate authority.
 //!
-//! A folder holds two authorities. One signs for nodes, and clients know nodes by it; the other signs for clients and operators, and nodes
-//! know them by it. So nobody who was let in as a client can pass for a node.
+//! A directory holds two authorities: one signs node certificates, and the other signs client and
+//! operator certificates. A client therefore cannot pass for a node.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -19,14 +19,14 @@ use rollcall_io::clock::Clock;
 use rollcall_io::tls::{organization, serial_number};
 use time::{Duration, OffsetDateTime};
 
-/// How long authorities hold.
+/// The validity of an authority.
 const AUTHORITY_DAYS: i64 = 10 * 365;
-/// How long what they sign does.
+/// The validity of an issued certificate.
 const SIGNED_DAYS: i64 = 365;
-/// Clocks that are behind take a new certificate, too.
+/// Certificates are backdated so that hosts with slow clocks accept them.
 const BEHIND: Duration = Duration::DAY;
 
-/// Whom a certificate is for.
+/// The kind of party that a certificate identifies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Holder {
     /// A client that publishes and subscribes
@@ -46,7 +46,7 @@ impl Holder {
         }
     }
 
-    /// The authority that signs for it.
+    /// The authority that signs this kind of certificate.
     fn authority(self) -> &'static str {
         match self {
             Self::Node => NODES,
@@ -55,21 +55,22 @@ impl Holder {
     }
 }
 
-/// The certificate that all nodes of a cluster can have. One of another name is for the node of that name alone.
+/// The name of the certificate that all nodes can share. Any other name is valid only for the node
+/// of that name.
 const ANY_NODE: &str = "node";
 const NODES: &str = "nodes-ca";
 const CLIENTS: &str = "clients-ca";
 
-/// Why there is no certificate.
+/// Why a certificate command failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CertificateError {
     /// A file cannot be read or written.
     #[error("{path}: {1}", path = .0.display())]
     File(PathBuf, io::Error),
-    /// There are authorities already, on which others rely.
+    /// An authority exists already, and others may depend on it.
     #[error("{} already exists; use `rollcall tls sign` to issue more certificates, or --folder to choose another directory", .0.display())]
     Exists(PathBuf),
-    /// What is asked for makes no certificate.
+    /// The arguments or the authority's files are invalid.
     #[error("{0}")]
     Unfit(String),
 }
@@ -82,17 +83,18 @@ impl From<rcgen::Error> for CertificateError {
     }
 }
 
-/// A folder with the authorities of a cluster and what they signed.
+/// A directory with a cluster's authorities and the certificates they issued.
 #[derive(Debug)]
 pub struct Folder(PathBuf);
 
 impl Folder {
-    /// That one.
+    /// Uses the directory at `path`.
     pub fn at(path: PathBuf) -> Self {
         Self(path)
     }
 
-    /// Makes both authorities of the cluster `name`, and a first certificate for its nodes, an operator and a client. Says what is there then.
+    /// Creates both authorities of the cluster `name`, and one certificate each for its nodes, an
+    /// operator and a client. Returns instructions for using them.
     pub fn begin(&self, name: &str, hosts: &[String]) -> Result<String, CertificateError> {
         let Self(folder) = self;
         fs::create_dir_all(folder)
@@ -142,7 +144,8 @@ impl Folder {
         ))
     }
 
-    /// Makes a certificate that holds for a year, in the place of one of that name. Says which files it is.
+    /// Issues a certificate for one year, replacing any of the same name. Returns a message that
+    /// names the files.
     pub fn sign(
         &self,
         name: &str,
@@ -194,7 +197,8 @@ impl Folder {
         ))
     }
 
-    /// Has nodes refuse the client or operator of that name from the next reading of the authority's file on.
+    /// Revokes a client or operator certificate. Nodes reject it once they reload the authority's
+    /// file.
     pub fn revoke(&self, name: &str) -> Result<String, CertificateError> {
         let issuer = self.issuer(CLIENTS)?;
         let certificate = self.file(name, "pem");
@@ -241,7 +245,7 @@ impl Folder {
         ))
     }
 
-    /// Whose nodes and clients an authority signs for.
+    /// The cluster name in an authority's certificate.
     fn cluster(&self, authority: &str) -> Result<String, CertificateError> {
         let organization = organization(&self.file(authority, "pem"));
         organization.map_err(|error| CertificateError::Unfit(error.to_string()))
@@ -264,7 +268,7 @@ impl Folder {
         fs::read_to_string(&file).map_err(|error| CertificateError::File(file, error))
     }
 
-    /// The key first: whoever sees the new certificate finds the key that belongs to it.
+    /// Writes the key first, so that a reader of the new certificate finds the matching key.
     fn write(&self, name: &str, certificate: &str, key: &KeyPair) -> Result<(), CertificateError> {
         for (end, mode, text) in [
             ("key", 0o600, &*key.serialize_pem()),
@@ -277,7 +281,7 @@ impl Folder {
     }
 }
 
-/// Puts a whole file in the place of another: a node that reads it meanwhile sees the one or the other.
+/// Replaces a file atomically, because a node may be reading it.
 fn replace(file: &Path, mode: u32, text: &str) -> io::Result<()> {
     let fresh = file.with_extension("new");
     let _ = fs::remove_file(&fresh);

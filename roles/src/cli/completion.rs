@@ -1,7 +1,8 @@
-//! Completions for shells: commands and flags as clap knows them, and the names that a node knows at that moment.
+//! Shell completion of commands and flags, and of names queried from a node.
 //!
-//! A shell reads a short script once, which has this program say what can come next. Whoever presses a key waits, so a node has little time: without
-//! its answer there is nothing to choose from, and all else is completed as ever.
+//! The shell loads a short script that calls this program for each completion. The user is waiting,
+//! so the query has a short timeout. If it fails, no names are offered and everything else still
+//! completes.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -22,23 +23,25 @@ use crate::cli::status::{self, StatusError};
 use crate::config::Config;
 use crate::runtime::admin_client::Door;
 
-/// Names the shell that wants to know what can come next.
+/// The environment variable that names the shell requesting a completion.
 pub const VARIABLE: &str = "ROLLCALL_COMPLETE";
-/// How long a node may take: longer, and the shell seems to hang.
+/// The timeout of a query. Any longer, and the shell seems to hang.
 const PATIENCE: Duration = Duration::from_millis(300);
-/// What bash reads. It parts words at `:` and `@`, which names of services have, so it gives the line as it is, and of the word only what it will replace.
+/// The bash script. Bash splits words at `:` and `@`, which occur in service names, so the script
+/// passes the raw line and the part of the word that bash will replace.
 const BASH: &str = r#"_rollcall() {
     mapfile -t COMPREPLY < <(ROLLCALL_COMPLETE=bash "$1" -- "${COMP_LINE:0:COMP_POINT}" "$2" 2>/dev/null)
     if [[ ${#COMPREPLY[@]} == 1 && ${COMPREPLY[0]} == *[/=] ]]; then compopt -o nospace; fi
 }
 complete -F _rollcall rollcall
 "#;
-/// What zsh calls once it has read the other script as a function, which only defines another.
+/// Performs the first completion when zsh autoloads the script as a function, which would otherwise
+/// only define the completer.
 const ZSH_FIRST: &str = r#"
 if [ "$funcstack[1]" = "_rollcall" ]; then _clap_dynamic_completer_rollcall "$@"; fi
 "#;
 
-/// The script that has a shell ask.
+/// The completion script for a shell.
 pub fn script(shell: Shell) -> io::Result<String> {
     let mut script = Vec::new();
     let Some(other) = completer(shell) else {
@@ -51,7 +54,7 @@ pub fn script(shell: Shell) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&script).into_owned())
 }
 
-/// How shells that need nothing special are spoken to.
+/// clap's completer for the shell. Bash has its own script instead.
 fn completer(shell: Shell) -> Option<&'static dyn EnvCompleter> {
     match shell {
         Shell::Elvish => Some(&Elvish),
@@ -62,7 +65,7 @@ fn completer(shell: Shell) -> Option<&'static dyn EnvCompleter> {
     }
 }
 
-/// What can come next, as the shell wants to have it. `arguments` are those of this process.
+/// The completion candidates in the shell's format. `arguments` are those of this process.
 pub fn answer(
     shell: Shell,
     arguments: impl Iterator<Item = OsString>,
@@ -93,14 +96,15 @@ pub fn answer(
     Ok(String::from_utf8_lossy(&out).into_owned())
 }
 
-/// The words of a line, the last of which is begun. Quotes are no help: no name that is told has any.
+/// Splits a line into words, the last of which is being typed. Quotes are ignored, because no
+/// offered name contains any.
 fn words_of(line: &str) -> Vec<OsString> {
     let begun = line.rsplit(char::is_whitespace).next().unwrap_or_default();
     let before = line[..line.len() - begun.len()].split_whitespace();
     before.chain([begun]).map(OsString::from).collect()
 }
 
-/// What a node knows by name.
+/// A kind of name that can be queried from a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Names {
     Services,
@@ -111,7 +115,7 @@ enum Names {
 }
 
 impl Names {
-    /// Those that an argument of a command takes.
+    /// The kind of name that an argument takes.
     fn of(parent: &str, command: &str, argument: &str) -> Option<Self> {
         match (parent, command, argument) {
             (_, _, "service") => Some(Self::Services),
@@ -124,7 +128,7 @@ impl Names {
     }
 }
 
-/// The command line with arguments that know where to ask.
+/// The command tree with completers that query a node.
 fn taught(
     words: &[OsString],
     load: impl Fn(Option<PathBuf>) -> Option<Config> + Send + Sync + 'static,
@@ -155,7 +159,7 @@ fn teach(command: Command, parent: &str, question: &Question) -> Command {
     command.mut_subcommands(|it| teach(it, &name, question))
 }
 
-/// Where a command asks unless it is told.
+/// A command's default for `--http`.
 fn usual_http(command: &Command) -> Option<String> {
     let mut arguments = command.get_arguments();
     let http = arguments.find(|it| it.get_id() == "http")?;
@@ -163,7 +167,7 @@ fn usual_http(command: &Command) -> Option<String> {
     Some(usual.to_string_lossy().into_owned())
 }
 
-/// The value of a flag among words that may not be a whole command yet.
+/// The value of a flag in a possibly incomplete command line.
 fn value_of(words: &[OsString], flag: &str) -> Option<String> {
     let mut words = words.iter().map(|word| word.to_string_lossy());
     while let Some(word) = words.next() {
@@ -176,7 +180,7 @@ fn value_of(words: &[OsString], flag: &str) -> Option<String> {
     None
 }
 
-/// What is asked of which node, as far as the line says.
+/// The node and group to query, as far as the command line gives them.
 #[derive(Clone)]
 struct Question {
     http: Option<String>,
@@ -185,7 +189,7 @@ struct Question {
 }
 
 impl Question {
-    /// The names that begin so; none from a node that takes too long.
+    /// The names that start with `prefix`, or none if the node does not respond in time.
     fn ask(&self, names: Names, usual: &str, begun: &str) -> Vec<CompletionCandidate> {
         let (tell, told) = mpsc::sync_channel(1);
         let (question, usual, of) = (self.clone(), usual.to_owned(), begun.to_owned());
@@ -217,14 +221,15 @@ impl Question {
     }
 }
 
-/// Whether a shell takes it for what it is. Strangers choose names, and one that is completed is soon carried out.
+/// Whether a name is free of shell metacharacters. Untrusted clients choose names, and a completed
+/// word is about to be executed.
 fn is_plain(name: &str) -> bool {
     let is_plain = |letter: char| letter.is_alphanumeric() || "._-:@/+=,%#[]".contains(letter);
     !name.starts_with(['-', '#']) && name.chars().all(is_plain)
 }
 
 impl Door {
-    /// Where clients are: hosts, and behind a whole one each of its ports.
+    /// The clients' hosts or, once a host is fully typed, its addresses with ports.
     fn addresses(&self, begun: &str) -> Result<BTreeSet<String>, StatusError> {
         let all: Vec<String> = self.told("GET", "/connections/query", "")?;
         let addresses = all
@@ -236,7 +241,7 @@ impl Door {
         Ok(addresses.collect())
     }
 
-    /// What all in a list are called.
+    /// The field `name` of each entry in the JSON list at the pointer `list`.
     fn names_in(
         &self,
         path: &str,
@@ -254,7 +259,7 @@ impl Door {
 mod tests {
     use super::*;
 
-    /// What bash would be told at the end of this line, of which it will replace `replaced`.
+    /// The candidates for bash at the end of `line`, of which it will replace `replaced`.
     fn completed(line: &str, replaced: &str) -> Vec<String> {
         let arguments = ["rollcall", "--", line, replaced].map(OsString::from);
         let told = answer(Shell::Bash, arguments.into_iter(), |_| None).expect("an answer");

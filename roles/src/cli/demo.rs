@@ -1,6 +1,7 @@
-//! `rollcall demo`: nodes on this machine, and providers that come, go and crash, for whoever wants to see before reading.
+//! `rollcall demo`: runs local nodes, and providers that start, stop and crash.
 //!
-//! Each of them is a process of this very program, started as anybody would start it: whatever is shown can be done by hand.
+//! Each is a child process of this program with an ordinary command line, so everything in the demo
+//! can be repeated by hand.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -25,20 +26,20 @@ const SERVICES: [&str; 3] = [
     "com.example.Search",
 ];
 const PROVIDERS: usize = 9;
-/// How often one of them comes, goes or crashes.
+/// The interval at which a provider starts, stops or crashes.
 const STEP: Duration = Duration::from_secs(2);
-/// How long nodes may take until they serve.
+/// How long the nodes may take to become ready.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What happens beside the steps.
+/// An event between two steps.
 enum Event {
-    /// A consumer has been told something.
+    /// A subscriber of this service printed this line.
     Seen(&'static str, String),
-    /// Whoever looks on has seen enough.
+    /// A stop signal arrived.
     Stop,
 }
 
-/// A process that ends with the demonstration.
+/// A child process that is terminated when dropped.
 struct Process(Child);
 
 impl Process {
@@ -53,24 +54,25 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = kill_process(Pid::from_child(&self.0), Signal::TERM);
         let _ = self.0.wait();
     }
 }
 
-/// All that runs. Nodes end last: so the others can take back what they said.
+/// The demo's processes. The nodes are dropped after the clients, so that providers can deregister.
 struct Demo {
-    /// By number, those that live.
+    /// The running providers, by number.
     providers: [Option<Process>; PROVIDERS],
     consumers: Vec<Process>,
     _nodes: Vec<Process>,
-    /// Where clients that speak HTTP ask.
+    /// The address of the client HTTP API.
     http: String,
     _folder: TempDir,
 }
 
-/// Shows it until this process is told to end. The nodes have their usual ports, at `bind` or on loopback, and at the addresses after that.
+/// Runs the demo until a stop signal. The nodes use the default ports on consecutive addresses,
+/// starting at `bind` or loopback.
 pub fn show(
     bind: Option<IpAddr>,
     nodes: u8,
@@ -95,7 +97,7 @@ pub fn show(
     demo.play(&events, tell)
 }
 
-/// So many addresses from `first` on, unless the address space ends before.
+/// `count` addresses starting at `first`, or `None` if they would overflow.
 fn consecutive(first: Ipv4Addr, count: u8) -> Option<Vec<Ipv4Addr>> {
     let address = |more| u32::from(first).checked_add(more).map(Ipv4Addr::from);
     (0..u32::from(count)).map(address).collect()
@@ -136,7 +138,7 @@ impl Demo {
         })
     }
 
-    /// Has somebody follow each service.
+    /// Starts a subscriber for each service.
     fn consume(&mut self, happens: &SyncSender<Event>) -> Result<(), StatusError> {
         for service in SERVICES {
             let words = ["subscribe", service, "--http", &self.http];
@@ -178,7 +180,7 @@ impl Demo {
         Ok(())
     }
 
-    /// Has one provider come, go or crash, each in its turn; tells what it did.
+    /// Starts, stops or crashes the next provider, and returns a line that describes it.
     fn step(&mut self, step: usize) -> Result<String, StatusError> {
         let number = step * 4 % PROVIDERS;
         let (service, port) = (SERVICES[number % SERVICES.len()], 8080 + number);
@@ -208,7 +210,7 @@ fn node(address: Ipv4Addr, all: &str, folder: &Path) -> Result<Process, StatusEr
     let mut words = vec!["serve", "--bind", &at, "--data-dir", &data];
     words.extend(["--drain-ms", "0", "--log-format", "human"]);
     if all.contains(',') {
-        // They share the cores of one machine.
+        // The nodes share one machine, so each gets one core.
         words.extend(["--meta", all, "--node-name", &at, "--cores", "1"]);
     }
     let log = File::create(log_of(address, folder)).map_err(failed)?;

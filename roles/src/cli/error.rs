@@ -1,4 +1,4 @@
-//! Why the program ends, and the code it ends with.
+//! The errors that end the program, and their exit codes.
 
 use std::path::PathBuf;
 
@@ -10,19 +10,19 @@ use crate::node::StartError;
 use crate::runtime::exit::Exit;
 use crate::runtime::host::HostError;
 
-/// Why the program ends early.
+/// Why the program failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The command line is wrong.
+    /// The command line is invalid.
     #[error("{}", usage_line(.0))]
     Usage(clap::Error),
     /// A command group was given without a subcommand; this is its help.
     #[error("{0}")]
     NoSubcommand(String),
-    /// The configuration is wrong.
+    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigErrors),
-    /// The host lacks something.
+    /// The host does not meet a requirement.
     #[error(transparent)]
     Host(#[from] HostError),
     /// The node did not start.
@@ -31,19 +31,19 @@ pub enum Error {
     /// Logging did not start.
     #[error("cannot start the log thread: {0}")]
     Log(std::io::Error),
-    /// There is no journal to tell of.
+    /// The journal cannot be read.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// The journal that was to be verified is damaged in so many places.
+    /// Verification found this many damaged regions in the journal.
     #[error("journal verification failed; damaged regions: {0}")]
     Damaged(usize),
-    /// The cluster has no status.
+    /// A request to a node failed.
     #[error(transparent)]
     Status(#[from] StatusError),
-    /// The cluster is not as it must be.
+    /// The cluster is degraded for these reasons.
     #[error("{}", .0.join("\n"))]
     Unwell(Vec<String>),
-    /// No certificate was made.
+    /// A certificate command failed.
     #[error(transparent)]
     Certificate(#[from] CertificateError),
     /// A file or directory named on the command line cannot be written.
@@ -55,7 +55,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// The code to end with.
+    /// The exit code for this error.
     pub fn exit(&self) -> Exit {
         match self {
             Self::Usage(_)
@@ -79,7 +79,7 @@ impl From<clap::Error> for Error {
     }
 }
 
-/// What clap says in paragraphs, in one line: the fault, and its tip where it has one.
+/// Condenses clap's error to one line: the problem, and the tip if there is one.
 fn usage_line(error: &clap::Error) -> String {
     let text = error.render().to_string();
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());

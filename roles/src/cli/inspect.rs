@@ -1,4 +1,4 @@
-//! `rollcall show`, `clients` and `who`: a service, and those who are connected, as tables.
+//! `rollcall show`, `clients` and `who`: prints registrations and connections as tables.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -11,7 +11,7 @@ use crate::cli::status::StatusError;
 use crate::cli::table::Table;
 use crate::runtime::admin_client::{Door, printable};
 
-/// What is registered, by kind.
+/// Registrations by kind.
 #[derive(Deserialize)]
 #[serde(from = "BTreeMap<Kind, Vec<Registration>>")]
 struct Registrations {
@@ -105,7 +105,7 @@ impl Registrations {
 }
 
 impl Door {
-    /// Who publishes a service, and who subscribes to it, wherever they are connected.
+    /// A table of a service's publishers and subscribers on all nodes.
     pub fn show(&self, service: &ServiceName) -> Result<String, StatusError> {
         let id = format!(
             "{}#@#{}#@#{}",
@@ -119,7 +119,7 @@ impl Door {
         Ok(Table::new(["CLIENT", "TYPE", "DATA", "APP", "ZONE"], rows).to_string())
     }
 
-    /// All clients of this node.
+    /// A table of this node's clients.
     pub fn clients(&self) -> Result<String, StatusError> {
         let clients: Vec<Connection> = self.told("GET", "/connections/details", "")?;
         let rows = clients.iter().map(|it| {
@@ -150,7 +150,8 @@ impl Door {
         Ok(Table::new(head, rows).to_string())
     }
 
-    /// What the clients at an address, with or without a port, publish and subscribe to here.
+    /// Tables of what this node's clients at an address, with or without a port, publish and
+    /// subscribe to.
     pub fn who(&self, address: &str) -> Result<String, StatusError> {
         let all: Vec<String> = self.told("GET", "/connections/query", "")?;
         let is_meant = |client: &String| {

@@ -1,7 +1,7 @@
-//! `rollcall journal`: what the journal in a data directory holds, and whether all of it can be read.
+//! `rollcall journal`: reports the contents of a data directory's journal and any damage.
 //!
-//! It only reads, so a node may be using the directory meanwhile: a shard whose segments are replaced while they are read is read
-//! again.
+//! The command only reads, so a node may be using the directory. A shard whose segments are
+//! replaced during the read is read again.
 
 mod report;
 #[cfg(test)]
@@ -26,10 +26,11 @@ use rollcall_io::host;
 
 use crate::data::recovery::{self, CURRENT, JOURNAL};
 
-/// How often a shard is read that a node compacts meanwhile. Reading takes less than what would have to be written for that.
+/// The number of attempts to read a shard that a node is compacting. A read is faster than the
+/// writes that trigger a compaction, so few are needed.
 const READS_MAX: usize = 10;
 
-/// What a journal holds.
+/// The contents and damage of a journal.
 #[derive(Debug)]
 pub struct Survey {
     path: PathBuf,
@@ -39,12 +40,12 @@ pub struct Survey {
     faults: Vec<Fault>,
 }
 
-/// What is in the directory of one core.
+/// The contents of one core's directory.
 #[derive(Debug, Default)]
 struct Shard {
     core: u16,
     segments: Vec<Segment>,
-    /// What it would take to write down all that counts.
+    /// The size that a snapshot of the live data would have.
     live_bytes: u64,
     publishers: usize,
     services: usize,
@@ -63,17 +64,18 @@ struct Segment {
 #[derive(Debug)]
 enum End {
     At(Tail),
-    /// The manifest names it, and there is no such file yet.
+    /// The manifest lists the segment, but it has not been created yet.
     NotBegun,
-    /// The manifest names it, it was begun, and there is nothing of it.
+    /// The manifest lists the segment and it was created, but it is empty or missing.
     Lost,
-    /// No manifest names it: it was, or would have become, part of a snapshot, and the next start removes it.
+    /// The manifest does not list the segment. It is left over from a compaction, and the next
+    /// start removes it.
     Stray,
-    /// It is not read.
+    /// The scanner rejected the segment.
     Refused,
 }
 
-/// What is damaged, and where.
+/// A damaged file or byte range.
 #[derive(Debug)]
 struct Fault {
     path: PathBuf,
@@ -81,22 +83,22 @@ struct Fault {
     why: String,
 }
 
-/// Why there is nothing to tell.
+/// Why the journal cannot be inspected.
 #[derive(Debug, thiserror::Error)]
 pub enum JournalError {
-    /// No journal is there.
+    /// The directory has no journal.
     #[error("{}: no journal found; give the data directory of a node", .0.display())]
     Nothing(PathBuf),
-    /// The file system says no.
+    /// A file or directory cannot be read.
     #[error("cannot read {path}: {1}", path = .0.display())]
     Unreadable(PathBuf, io::Error),
-    /// The same, of a file of a shard.
+    /// A shard's file cannot be read.
     #[error("{0}")]
     Disk(DiskError),
-    /// A newer build wrote it.
+    /// A newer version wrote the journal.
     #[error("{path}: {1}", path = .0.display())]
     Newer(PathBuf, ManifestError),
-    /// The node replaces files faster than they are read.
+    /// The node replaces files faster than they can be read.
     #[error("{}: the journal changed during each of {READS_MAX} reads; retry when the node is less busy", .0.display())]
     Changing(PathBuf),
 }
@@ -119,7 +121,8 @@ pub fn survey(data_directory: &Path) -> Result<Survey, JournalError> {
     Ok(survey)
 }
 
-/// Which era counts. If that is damaged, the last there is.
+/// The current generation. If its marker file is damaged or missing, assumes the highest one
+/// present.
 fn current(path: &Path, faults: &mut Vec<Fault>) -> Result<Current, JournalError> {
     let file = path.join(CURRENT);
     let read = read_if_there(&file).map(|bytes| bytes.map(|bytes| Current::decode(&bytes)));
@@ -155,7 +158,7 @@ fn numbered(path: &Path) -> Result<Vec<u64>, JournalError> {
 }
 
 impl Survey {
-    /// How many stretches cannot be read. A torn tail is none: it is what a killed node leaves.
+    /// The number of damaged regions. A torn tail does not count, because a killed node leaves one.
     pub fn damages(&self) -> usize {
         self.faults.len()
     }
@@ -183,10 +186,10 @@ impl Survey {
     }
 }
 
-/// One reading of one shard.
+/// One attempt to read a shard.
 struct Reading<'a> {
     path: &'a Path,
-    /// That of the first sound header.
+    /// The cluster id in the first valid segment header.
     cluster: Option<u64>,
     shard: Shard,
     faults: Vec<Fault>,
@@ -351,7 +354,7 @@ impl<'a> Reading<'a> {
     }
 }
 
-/// What a snapshot of it would take.
+/// The size of a snapshot of the replayed state.
 fn live_bytes(replayed: &Replayed) -> u64 {
     let mut out = Vec::new();
     let mut writer = SegmentWriter::new(&Header::default(), &mut out);
@@ -375,7 +378,7 @@ fn live_bytes(replayed: &Replayed) -> u64 {
     writer.len()
 }
 
-/// The bytes of a small file; none if it is not there.
+/// Reads a small file. A missing file reads as empty.
 fn whole(folder: &Folder, file: File) -> Result<Vec<u8>, DiskError> {
     let mut bytes = Vec::new();
     folder.read(file, |piece| bytes.extend_from_slice(piece))?;

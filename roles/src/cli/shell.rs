@@ -1,4 +1,5 @@
-//! `rollcall publish`, `subscribe` and `list`: a client of the registry for the shell, over plain HTTP.
+//! `rollcall publish`, `subscribe` and `list`: a registry client for the shell, over the `/v1` HTTP
+//! API.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -16,16 +17,16 @@ use crate::cli::args::ServiceArgs;
 use crate::cli::status::StatusError;
 use crate::runtime::admin_client::Door;
 
-/// So many seconds a provider stays that ends without a word.
+/// The lease of a provider, in seconds.
 const TTL: u64 = 10;
-/// How often it is said that it lives.
+/// The interval between lease renewals.
 const SAID_EVERY: Duration = Duration::from_secs(3);
-/// How long a node that is away is left alone.
+/// The delay before an unreachable node is retried.
 const ASKED_AGAIN: Duration = Duration::from_secs(1);
-/// So many seconds a node may think about whether there is a change: less than a command waits for an answer.
+/// The long-poll wait in seconds, which is shorter than the request timeout.
 const WAIT: u64 = 4;
 
-/// Who provides a service.
+/// A version of a service's provider list.
 #[derive(Debug, Deserialize)]
 pub struct List {
     version: String,
@@ -38,18 +39,18 @@ struct Provider {
 }
 
 impl List {
-    /// What they publish, each once.
+    /// The distinct published values.
     pub fn values(&self) -> BTreeSet<String> {
         let values = self.providers.iter().map(|provider| provider.value.clone());
         values.collect()
     }
 }
 
-/// What ends a registration.
+/// The reason for ending a registration.
 enum End {
-    /// A signal.
+    /// A stop signal arrived.
     Asked,
-    /// The command that it is for.
+    /// The `--while` command exited.
     Command(std::io::Result<ExitStatus>),
 }
 
@@ -79,7 +80,7 @@ impl Door {
                 }
                 Ok(End::Command(status)) => break Some(status.map_err(failed)?),
                 Ok(End::Asked) if let Some(pid) = pid => {
-                    // It may have ended a moment ago.
+                    // The command may have exited already.
                     let _ = kill_process(pid, Signal::TERM);
                 }
                 Ok(End::Asked) | Err(RecvTimeoutError::Disconnected) => break None,
@@ -111,7 +112,7 @@ impl Door {
             .map_err(|error| error.with_consequence(&stays))
     }
 
-    /// Who provides a service.
+    /// The current providers of a service.
     pub fn providers(&self, service: &ServiceArgs) -> Result<List, StatusError> {
         self.told("GET", &path(service, "", ""), "")
     }
@@ -186,7 +187,7 @@ fn path(service: &ServiceArgs, behind: &str, more: &str) -> String {
     format!("/v1/services/{name}{behind}?group={group}&instanceId={instance_id}{more}")
 }
 
-/// Starts a command, and has its end told.
+/// Starts a shell command and reports its exit on the channel.
 fn run(command: &str, tell: SyncSender<End>) -> Result<Pid, StatusError> {
     let child = Command::new("sh").args(["-c", command]).spawn();
     let mut child: Child = child.map_err(|error| {
@@ -197,9 +198,9 @@ fn run(command: &str, tell: SyncSender<End>) -> Result<Pid, StatusError> {
     Ok(pid)
 }
 
-/// Tells whoever runs the command, which goes on.
+/// Prints a warning on standard error.
 fn say(what: &str) {
-    // Nobody may be there to read it.
+    // Standard error may be closed.
     let _ = writeln!(std::io::stderr(), "rollcall: {what}");
 }
 

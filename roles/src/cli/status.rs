@@ -1,4 +1,4 @@
-//! `rollcall status`: a cluster as one of its nodes tells it, as a table, and what is wrong with it. Also how the shell's commands ask a node.
+//! `rollcall status`: a table of the cluster as one node sees it, and its faults.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,14 +10,14 @@ use crate::runtime::admin_client::{Door, printable};
 
 pub use crate::runtime::admin_client::Error as StatusError;
 
-/// What a node tells.
+/// The response of `/api/cluster`.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Status {
     pub(crate) cluster: Option<String>,
     #[serde(default)]
     id: Option<String>,
-    /// The id of the node that tells.
+    /// The id of the queried node.
     #[serde(default)]
     pub(crate) node: Option<String>,
     #[serde(default)]
@@ -38,7 +38,7 @@ pub struct Status {
     #[serde(default)]
     slots: Option<Slots>,
     pub(crate) nodes: Vec<Node>,
-    /// As it came.
+    /// The response as it was received.
     #[serde(skip)]
     json: String,
 }
@@ -57,12 +57,12 @@ struct Slots {
     are_kept: bool,
 }
 
-/// The slots of a node.
+/// The slot counts of a node.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Held {
     pub(crate) owned: u64,
     pub(crate) copied: u64,
-    /// It hands them over.
+    /// Whether the node is being drained.
     #[serde(default)]
     pub(crate) leaving: bool,
 }
@@ -104,7 +104,7 @@ pub(crate) struct Node {
     version: String,
     #[serde(default)]
     pub(crate) slots: Option<Held>,
-    /// Nothing if it does not answer.
+    /// `None` if the node does not respond.
     pub(crate) counts: Option<Counts>,
 }
 
@@ -115,7 +115,7 @@ impl Node {
     }
 }
 
-/// What a node serves.
+/// The clients and registrations of a node.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Counts {
     pub(crate) clients: u64,
@@ -123,7 +123,7 @@ pub(crate) struct Counts {
     pub(crate) subscribers: u64,
 }
 
-/// Asks that node.
+/// Fetches the status from a node.
 pub fn ask(node: &Door) -> Result<Status, StatusError> {
     let json = node.ask("GET", "/api/cluster", "")?;
     let status: Status = node.parse(&json)?;
@@ -131,12 +131,12 @@ pub fn ask(node: &Door) -> Result<Status, StatusError> {
 }
 
 impl Status {
-    /// As the node told it, one line.
+    /// The node's response, as one line of JSON.
     pub fn json(&self) -> &str {
         &self.json
     }
 
-    /// What is wrong.
+    /// The reasons why the cluster is degraded.
     pub fn faults(&self) -> Vec<String> {
         let mut faults = self.troubles.clone();
         if self.cluster.is_none() {
@@ -154,7 +154,8 @@ impl Status {
                 self.name_of(id)
             )
         }));
-        // A node without meta has no links to others of its kind: it knows less, which is no fault.
+        // Nodes without the meta role are not all linked to each other, so a missing response is no
+        // fault there.
         let silent = self
             .nodes
             .iter()
@@ -163,10 +164,10 @@ impl Status {
         faults
     }
 
-    /// What speaks against stopping a node: what is wrong, and what the cluster is still at.
+    /// The reasons not to stop a node yet: the faults, and unfinished replication or rebalancing.
     pub fn unrest(&self) -> Vec<String> {
         let mut unrest = self.faults();
-        // The table of slots hears of a node a moment after the list of nodes.
+        // A new node appears in the slot table shortly after it appears in the node list.
         let is_bare = |node: &&Node| {
             let held = node.slots.as_ref();
             node.roles.contains("data")
@@ -190,7 +191,7 @@ impl Status {
         unrest
     }
 
-    /// What it would mean to go on from this node after most meta nodes are lost.
+    /// Describes the consequences of recovering the cluster from this node.
     pub fn of_recovery(&self) -> Result<String, StatusError> {
         let refused = |why: &str| Err(StatusError::Refused(why.to_owned()));
         let Some(raft) = &self.raft else {
@@ -218,7 +219,7 @@ impl Status {
         ))
     }
 
-    /// Whether a node leads the meta nodes, is one of them, or neither.
+    /// The node's Raft role: `leader`, `voter` or `-`.
     pub(crate) fn part_in_raft(&self, node: &Node) -> &'static str {
         let voters = self.raft.iter().flat_map(|raft| &raft.voters);
         if node.leads {
@@ -230,7 +231,8 @@ impl Status {
         }
     }
 
-    /// How many slots a node still has, its own and copies; `None` if the cluster does not know it, or has no slots.
+    /// The number of slots that a node owns or replicates. `None` if the node is unknown or the
+    /// cluster has no slots.
     pub(crate) fn kept_by(&self, name: &str) -> Option<u64> {
         let is_meant = |node: &&Node| [&*node.name, &node.id, &node.address].contains(&name);
         let held = self.nodes.iter().find(is_meant)?.slots.as_ref()?;

@@ -1,4 +1,4 @@
-//! Rows with a head, for people: each column as wide as it must be.
+//! Text tables for command output.
 
 use std::fmt;
 
@@ -7,11 +7,11 @@ use crate::runtime::admin_client::printable;
 /// A longer cell is printed whole but does not widen its column. Clients choose these texts, and `format!` panics on a width above 65,535.
 const ALIGNED_CHARS_MAX: usize = 1_000;
 
-/// What commands print.
+/// A header and rows, printed with each column as wide as its content.
 pub(crate) struct Table<const COLUMNS: usize>(Vec<[String; COLUMNS]>);
 
 impl<const COLUMNS: usize> Table<COLUMNS> {
-    /// With these words above its columns.
+    /// Creates a table, escaping control characters in the rows.
     pub(crate) fn new(
         head: [&str; COLUMNS],
         rows: impl IntoIterator<Item = [String; COLUMNS]>,

@@ -1,7 +1,7 @@
-//! `rollcall top`: a registry as it is at this moment, on a terminal, for whoever has no browser.
+//! `rollcall top`: a live view of the registry in a terminal.
 //!
-//! A thread waits for keys and another for the node, so neither makes the other wait. What is seen is made from two looks at the node
-//! (`View`), and drawn from that alone.
+//! One thread waits for keys and another for the node, so neither blocks the other. A `TopView` is
+//! computed from two consecutive samples, and drawing uses nothing else.
 
 mod draw;
 mod facts;
@@ -23,25 +23,26 @@ use crate::runtime::admin_client::Door;
 use facts::Facts;
 use view::{View, Wish};
 
-/// How often the node is asked.
+/// The interval between samples.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// How long `--once` looks.
+/// The time between the first two samples, which is all that `--once` takes.
 const LOOK_ONCE: Duration = Duration::from_secs(1);
-/// What may have happened while a picture is drawn; whoever has more to tell waits.
+/// The capacity of the event queue. Senders block while it is full.
 const EVENTS_MAX: usize = 16;
 
-/// What happens while somebody looks.
+/// An input of the interactive view.
 enum Event {
     Key(KeyEvent),
-    /// The terminal has another size.
+    /// The terminal was resized.
     Resized,
-    /// The node has answered, or why it has not.
+    /// A sample arrived, or its request failed.
     Told(Box<Result<Facts, StatusError>>),
-    /// This process is told to end, or the terminal is gone.
+    /// A stop signal arrived, or the terminal is gone.
     Stop,
 }
 
-/// Shows it until somebody has seen enough; once, as text, where that is wanted or standard output is no terminal.
+/// Runs the interactive view until the user quits. Prints one view as text if `once` is set or
+/// standard output is not a terminal.
 pub fn show(
     door: Door,
     once: bool,
@@ -57,16 +58,16 @@ pub fn show(
     print(&draw::text(&View::of(Some(&first), &then, &wish, None)))
 }
 
-/// What somebody sees, and how they want it.
+/// The state of the interactive view.
 struct Watch {
     wish: Wish,
     before: Option<Facts>,
     now: Facts,
-    /// Why the node did not answer the last time.
+    /// The error of the last request, if it failed.
     trouble: Option<StatusError>,
-    /// When the node is to be asked; nothing while it is.
+    /// When to take the next sample; `None` while a request is in flight.
     due: Option<Instant>,
-    /// Something else is wanted than what it is asked for.
+    /// Whether the options changed after the last request was sent.
     is_outdated: bool,
 }
 
@@ -86,7 +87,7 @@ impl Watch {
         let (tell, events) = mpsc::sync_channel(EVENTS_MAX);
         let by_signal = tell.clone();
         signal::on_stop(move || drop(by_signal.send(Event::Stop))).map_err(Error::Output)?;
-        // A panic gives the terminal back as well: this puts itself before what is done then.
+        // This also installs a panic hook that restores the terminal before the existing hook runs.
         let terminal = ratatui::try_init().map_err(Error::Output);
         let seen = terminal.and_then(|mut terminal| {
             let asks = ask(door, tell.clone());
@@ -125,7 +126,7 @@ impl Watch {
             }
             if self.due.is_some_and(|due| due <= Instant::now()) {
                 (self.due, self.is_outdated) = (None, false);
-                // Whoever asks has answered what was wanted before, so there is room.
+                // The previous request has been answered, so the channel has room.
                 let _ = asks.send(self.wish.clone());
             }
         }
@@ -139,7 +140,7 @@ impl Watch {
                 self.trouble = None;
             }
             Err(error) if error.is_transient() => self.trouble = Some(error),
-            // The selected node may have left the cluster: ask again, for the first node.
+            // The selected node may have left the cluster: retry with the queried node.
             Err(_) if self.wish.node.is_some() => (self.wish.node, self.is_outdated) = (None, true),
             Err(error) => return Err(error),
         }
@@ -152,7 +153,7 @@ impl Watch {
         Ok(())
     }
 
-    /// Whether somebody wants to see more.
+    /// Handles a key, and returns whether to keep running.
     fn on_key(&mut self, key: KeyEvent) -> bool {
         let is_control = key.modifiers.contains(KeyModifiers::CONTROL);
         match key.code {
@@ -170,7 +171,7 @@ impl Watch {
         true
     }
 
-    /// A part of a name is written.
+    /// Handles a key while the user types a search.
     fn on_typed(&mut self, code: KeyCode) {
         match code {
             KeyCode::Enter => self.wish.is_typing = false,
@@ -185,14 +186,14 @@ impl Watch {
         self.want();
     }
 
-    /// Has the node asked at once, or as soon as it has answered what it is asked.
+    /// Requests a sample now, or as soon as the request in flight completes.
     fn want(&mut self) {
         self.is_outdated = true;
         self.due = self.due.map(|_| Instant::now());
     }
 }
 
-/// Asks the node each time something is wanted of it.
+/// Starts a thread that fetches a sample for each message on the returned channel.
 fn ask(door: Door, tell: SyncSender<Event>) -> SyncSender<Wish> {
     let (asks, wanted) = mpsc::sync_channel::<Wish>(1);
     thread::spawn(move || {

@@ -19,22 +19,22 @@ pub struct AccessConfig {
     pub is_implied: bool,
 }
 
-/// What can be open.
+/// A kind of listener that `[access] open` can name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Port {
-    /// For clients of SOFARegistry.
+    /// The port for SOFARegistry clients.
     Bolt,
-    /// For those of Nacos.
+    /// The ports for Nacos clients.
     Nacos,
-    /// For operators, of all roles.
+    /// The admin ports of all roles.
     Http,
-    /// For other nodes.
+    /// The port for other nodes.
     Links,
-    /// For whoever asks by DNS.
+    /// The DNS port.
     Dns,
 }
 
-/// Some of them.
+/// The value of `[access] open`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ports(Vec<Port>);
 
@@ -55,14 +55,14 @@ impl AccessConfig {
         }
     }
 
-    /// Whether this port was said to be open.
+    /// Whether `open` includes this port.
     pub fn is_open(&self, port: Port) -> bool {
         self.open
             .as_ref()
             .is_some_and(|open| open.0.contains(&port))
     }
 
-    /// Whether clients may do nothing without a key, also while there is none.
+    /// Whether clients need an access key even while none exists.
     pub fn demands_keys(&self) -> bool {
         let is_open = [Port::Bolt, Port::Nacos].map(|port| self.is_open(port));
         self.open.is_some() && is_open == [false; 2]

@@ -61,7 +61,7 @@ impl AdminConfig {
     }
 }
 
-/// Shortest token: 16 random characters are beyond guessing over a network.
+/// The minimum token length: 16 random characters cannot be guessed over a network.
 const TOKEN_BYTES_MIN: usize = 16;
 
 fn read_token(settings: &mut Settings) -> Option<MaskedString> {

@@ -1,5 +1,5 @@
-//! The address that clients are told: a host with or without a port, and never one that only this machine understands
-//! as itself.
+//! An advertised address: a host with an optional port. Wildcard and multicast addresses are
+//! rejected, because nobody can connect to them.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use serde::{Serialize, Serializer};
 
-/// Where clients reach this node.
+/// An address at which clients or peers reach a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Advertise {
     host: String,
@@ -20,12 +20,12 @@ impl Advertise {
         &self.host
     }
 
-    /// The port, if it differs from the one listened on.
+    /// The port, if it differs from the listener's.
     pub fn port(&self) -> Option<u16> {
         self.port
     }
 
-    /// The same host.
+    /// The same host without a port.
     #[must_use]
     pub fn without_port(&self) -> Self {
         Self {
@@ -34,7 +34,7 @@ impl Advertise {
         }
     }
 
-    /// As clients parse it, `host:port`, with the port listened on where none is given.
+    /// Formats the address as `host:port`. The port defaults to `listening`.
     pub fn with_port(&self, listening: u16) -> String {
         let port = self.port.unwrap_or(listening);
         if self.host.contains(':') {
@@ -102,7 +102,7 @@ fn split(text: &str) -> Result<(&str, Option<&str>), ()> {
     }
 }
 
-/// Whether it could be the name of a host. A name of digits and dots only is a mistyped address.
+/// Whether `host` is a valid host name. A name of only digits and dots is a mistyped address.
 pub(crate) fn is_host_name(host: &str) -> bool {
     let label = |label: &str| {
         let word = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';

@@ -1,4 +1,4 @@
-//! Other data centers as operators write them, in the configuration and in commands.
+//! Parses remote data centers, for the configuration and the admin API.
 
 use std::str::FromStr;
 
@@ -12,7 +12,8 @@ use super::items;
 use super::node::WireName;
 use super::session::{CLIENT_PORT, DISCOVERY_PORT};
 
-/// A server as a center is stored with it; none if that is not what the text is.
+/// Normalizes a session server or discovery URL to its stored form. Returns `None` if `text` is
+/// neither.
 pub(crate) fn center_server(text: &str) -> Option<Box<str>> {
     let told = DISCOVERY.map(|before| Some((before, text.strip_prefix(before)?)));
     let (before, host, port) = match told.into_iter().flatten().next() {

@@ -19,15 +19,15 @@ use super::node::{NodeConfig, WireName};
 use super::settings::Settings;
 use super::{ADDRESS, items};
 
-/// Where nodes speak to each other unless they are told otherwise.
+/// The default port for peer links.
 pub const LINK_PORT: u16 = 9614;
-/// On how many nodes a service can be kept.
+/// The allowed numbers of replicas.
 pub const COPIES: RangeInclusive<u8> = 1..=7;
-/// What other data centers are given as.
+/// The error text for `data_centers`.
 const CENTERS: &str = "must be a list of name=server entries for at most 64 data centers, such as [\"west=http://10.1.0.1\", \"west=http://10.1.0.2\"]";
-/// What a cluster is called that was given no name, as it may be on one host.
+/// The name of an unnamed cluster, which is allowed only on a single host.
 const UNNAMED: &str = "default";
-/// Rights to a file that a secret must not have: others any, its group to write.
+/// The permission bits that a secret file must not have: group write, and any for others.
 const TOO_OPEN: u32 = 0o027;
 
 /// The keys of `[cluster]`.
@@ -78,12 +78,12 @@ impl ClusterConfig {
         }
     }
 
-    /// Whether this node is one of several.
+    /// Whether this node is part of a cluster.
     pub fn is_on(&self) -> bool {
         !self.meta.is_empty()
     }
 
-    /// What the cluster is called.
+    /// The cluster's name.
     pub fn name(&self) -> &str {
         self.name.as_deref().unwrap_or(UNNAMED)
     }
@@ -97,7 +97,7 @@ impl ClusterConfig {
         }
     }
 
-    /// Whether an entry of the list is this node, by its text: names are not looked up for it.
+    /// Whether an entry of `meta` is this node. Compares text, without resolving names.
     pub fn is_this_node(&self, entry: &MetaNode) -> bool {
         let host = entry.0.host();
         let advertise = self.advertise.as_ref();
@@ -115,29 +115,30 @@ impl ClusterConfig {
         listens || advertise.is_some_and(|advertise| advertise.host() == host)
     }
 
-    /// The other nodes of the list, as `host:port`.
+    /// The other entries of `meta`, as `host:port`.
     pub fn others(&self) -> impl Iterator<Item = String> {
         let others = self.meta.iter().filter(|entry| !self.is_this_node(entry));
         others.map(ToString::to_string)
     }
 
-    /// All nodes of the list, as `host:port`.
+    /// All entries of `meta`, as `host:port`.
     pub fn listed(&self) -> impl Iterator<Item = String> {
         self.meta.iter().map(ToString::to_string)
     }
 
-    /// The entry of the list that this node is, if it runs meta.
+    /// This node's entry in `meta`, if it has one.
     pub fn own(&self) -> Option<String> {
         let own = self.meta.iter().find(|entry| self.is_this_node(entry));
         own.map(ToString::to_string)
     }
 
-    /// Whether a link of this node may leave this host.
+    /// Whether this node's peer links may involve other hosts.
     pub(super) fn leaves_this_host(&self) -> bool {
         !self.listen.is_loopback() || self.meta.iter().any(|entry| !entry.is_loopback())
     }
 
-    /// Refuses what does not go together, with what to do about it. `links` says what is demanded of other nodes, and whether whoever comes is one.
+    /// Reports conflicting settings. `links_authorized` is whether peers may join without a secret,
+    /// because TLS is required or the link port is open.
     pub(super) fn check(&self, node: &NodeConfig, links_authorized: bool, settings: &mut Settings) {
         let own = &*node.data_center;
         if self
@@ -242,7 +243,7 @@ impl ClusterConfig {
         }
     }
 
-    /// What this node would be, as comments before the keys.
+    /// Describes this node's cluster settings, as TOML comments.
     pub(super) fn summary(&self, node: &NodeConfig) -> String {
         if !self.is_on() {
             return "# standalone node: [cluster] meta is not set\n".to_owned();
@@ -273,7 +274,7 @@ fn list(meta: &[MetaNode]) -> String {
     entries.join(",")
 }
 
-/// The file, and what is in it if it can be had.
+/// The path of the secret file, and the secret if the file is valid.
 fn read_secret(settings: &mut Settings) -> Option<(PathBuf, Option<Secret>)> {
     let (place, path) = settings.text("cluster", "secret_file")?;
     let secret = secret_in(Path::new(&path));
@@ -306,7 +307,7 @@ fn secret_in(path: &Path) -> Result<Secret, String> {
         .map_err(|unfit| format!("has {} bytes: must have {low} to {high}", unfit.bytes))
 }
 
-/// A node of the list.
+/// An entry of `[cluster] meta`.
 #[derive(Clone, Debug)]
 pub struct MetaNode(Advertise);
 

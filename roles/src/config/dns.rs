@@ -27,7 +27,7 @@ pub struct DnsConfig {
     pub answers_per_address_max: u32,
 }
 
-/// A name that others end with.
+/// The DNS domain of service names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Domain(pub Name);
 
@@ -69,7 +69,7 @@ impl Serialize for Zones {
 
 impl DnsConfig {
     pub(super) fn read(settings: &mut Settings, bind: Option<IpAddr>) -> Self {
-        // Nodes that share this host have an address each.
+        // Nodes on one host each bind their own loopback address.
         let bind = bind.filter(|ip| ip.is_loopback());
         let at = ListenOrOff::At(Listen::default_at(bind, 9653));
         let must = "must be \"off\", or an address with a port, such as 127.0.0.1:9653";

@@ -1,4 +1,4 @@
-//! What can be wrong with a configuration, each on one line: where, what was said, what would do.
+//! Configuration errors. Each is one line with the source, the value and what is expected.
 
 use std::fmt;
 
@@ -26,17 +26,17 @@ pub enum ConfigError {
     /// The file cannot be read.
     #[error("config {file}: cannot be read: {reason}")]
     Unreadable {
-        /// The file as it was named.
+        /// The file's path as given.
         file: String,
-        /// What the system said.
+        /// The I/O error.
         reason: String,
     },
     /// The file is not TOML.
     #[error("config {file}: line {line}: {reason}")]
     Syntax {
-        /// The file as it was named.
+        /// The file's path as given.
         file: String,
-        /// Where, counted from 1.
+        /// The line number, starting at 1.
         line: usize,
         /// What the parser expected.
         reason: String,
@@ -44,54 +44,54 @@ pub enum ConfigError {
     /// No such section.
     #[error("config {place}: unknown section; did you mean [{nearest}]?")]
     UnknownSection {
-        /// Where it was said.
+        /// Where the section was set.
         place: Place,
-        /// The valid section nearest to it.
+        /// The most similar valid section.
         nearest: &'static str,
     },
     /// No such key.
     #[error("config {place}: unknown key; did you mean {nearest}?")]
     UnknownKey {
-        /// Where it was said.
+        /// Where the key was set.
         place: Place,
-        /// The valid key nearest to it, as it would be written there.
+        /// The most similar valid key, in the syntax of the same source.
         nearest: String,
     },
-    /// A value that the key cannot have.
+    /// An invalid value.
     #[error("config {place} = {}: {problem}", .value.escape_debug())]
     Value {
-        /// Where it was said.
+        /// Where the value was set.
         place: Place,
-        /// What was said.
+        /// The value as given.
         value: String,
-        /// What would do.
+        /// What is expected.
         problem: String,
     },
-    /// Values that do not go together.
+    /// Values that conflict with each other.
     #[error("config: {0}")]
     Clash(String),
 }
 
-/// Where something was said.
+/// The origin of a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// In a file.
+    /// A configuration file.
     File {
-        /// The file as it was named.
+        /// The file's path as given.
         file: String,
         /// The section, without brackets; empty outside of any.
         section: String,
         /// The key; empty for the section itself.
         key: String,
     },
-    /// In this environment variable.
+    /// The environment variable with this name.
     Environment(String),
-    /// By this flag.
+    /// The flag with this name.
     Flag(&'static str),
 }
 
 impl Place {
-    /// A place in a file.
+    /// A location in a file.
     pub fn file(file: &str, section: &str, key: &str) -> Self {
         Self::File {
             file: file.to_owned(),
@@ -100,7 +100,7 @@ impl Place {
         }
     }
 
-    /// How the key `[section] key` would be written where this was said.
+    /// The name of `[section] key` in the syntax of this source.
     pub fn with_key(&self, section: &str, key: &str) -> String {
         match self {
             Self::Environment(_) => environment_variable(section, key),

@@ -1,6 +1,7 @@
-//! Where a port is listened on: at an address, or at both of the host's loopback addresses.
+//! Listen addresses: one socket address, or both loopback addresses.
 //!
-//! `localhost` is `127.0.0.1` for some programs and `::1` for others; a port for this host has to answer both.
+//! `localhost` resolves to `127.0.0.1` for some programs and to `::1` for others, so a local port
+//! must listen on both.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -8,22 +9,22 @@ use std::str::FromStr;
 
 use serde::{Serialize, Serializer};
 
-/// Where a port is listened on.
+/// The address of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listen {
-    /// At the loopback addresses of both families, on this port.
+    /// This port on the IPv4 and IPv6 loopback addresses.
     Localhost(u16),
-    /// At one address, or at all where it is unspecified.
+    /// One address, which may be a wildcard.
     At(SocketAddr),
 }
 
 impl Listen {
-    /// Where a port is unless it is told otherwise: on the one address of the node, if it has one, or for this host.
+    /// The default address for `port`: on `bind` if that is set, otherwise on localhost.
     pub(super) fn default_at(bind: Option<IpAddr>, port: u16) -> Self {
         bind.map_or(Self::Localhost(port), |ip| Self::At((ip, port).into()))
     }
 
-    /// The address that must be had. A host without IPv6 has no other.
+    /// The address that must be bound. On a host without IPv6 it is the only one.
     pub fn first(self) -> SocketAddr {
         match self {
             Self::Localhost(port) => SocketAddr::from((Ipv4Addr::LOCALHOST, port)),
@@ -31,7 +32,7 @@ impl Listen {
         }
     }
 
-    /// The address beside it, on this port.
+    /// The optional IPv6 loopback address, with the given port.
     pub fn second(self, port: u16) -> Option<SocketAddr> {
         match self {
             Self::Localhost(_) => Some(SocketAddr::from((Ipv6Addr::LOCALHOST, port))),
@@ -39,7 +40,7 @@ impl Listen {
         }
     }
 
-    /// The port, 0 if the system is to choose.
+    /// The port; 0 lets the system choose.
     pub fn port(self) -> u16 {
         self.first().port()
     }
@@ -49,12 +50,12 @@ impl Listen {
         self.first().ip().to_canonical().is_loopback()
     }
 
-    /// Whether it is one address, and one that Java clients cannot parse.
+    /// Whether this is a specific IPv6 address, which Java clients cannot parse.
     pub fn is_one_of_ipv6(self) -> bool {
         matches!(self.first().ip().to_canonical(), IpAddr::V6(ip) if !ip.is_unspecified())
     }
 
-    /// Whether both want the same port of the same address.
+    /// Whether both listeners need the same port on the same address.
     pub fn overlaps(self, other: Self) -> bool {
         let port = self.port();
         let mut pairs = self.ips().flat_map(|a| other.ips().map(move |b| (a, b)));
@@ -98,12 +99,12 @@ impl Serialize for Listen {
     }
 }
 
-/// Where a port is listened on that a node can do without.
+/// The address of an optional listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListenOrOff {
-    /// There.
+    /// The listener is enabled at this address.
     At(Listen),
-    /// Nowhere.
+    /// The listener is disabled.
     Off,
 }
 

@@ -41,8 +41,8 @@ impl LogConfig {
 pub struct LogFilter(String);
 
 impl LogFilter {
-    /// The filter as the subscriber takes it. openraft speaks only if it is asked by name: while a meta node is away it tells of each message
-    /// that does not arrive, as an error, twenty times a second; what an operator can use of that is told by us.
+    /// The filter for the `tracing` subscriber. openraft is off unless the filter names it: while a
+    /// meta node is down it logs twenty errors a second, and Rollcall logs the useful part itself.
     pub fn to_env_filter(&self) -> EnvFilter {
         EnvFilter::new(format!("openraft=off,{}", self.0))
     }
@@ -52,7 +52,7 @@ impl FromStr for LogFilter {
     type Err = ();
 
     fn from_str(text: &str) -> Result<Self, ()> {
-        // A bare word that is no level would be taken for the name of a module, and silence the log.
+        // A bare word that is not a level would be read as a module name and silence the log.
         let bare = |part: &str| !part.contains(['=', '[', ':']);
         let level =
             |part: &str| part.eq_ignore_ascii_case("off") || part.parse::<tracing::Level>().is_ok();
@@ -80,13 +80,13 @@ impl Serialize for LogFilter {
     }
 }
 
-/// How a log line looks.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
     /// Human on a terminal, JSON elsewhere.
     Auto,
-    /// For people.
+    /// Human-readable text.
     Human,
     /// One JSON object per line.
     Json,

@@ -5,22 +5,22 @@ use std::fmt;
 use serde::{Serialize, Serializer};
 use zeroize::Zeroizing;
 
-/// Text that shows as `***` wherever it is printed, logged or serialized, and is wiped when it goes.
+/// Text that is printed, logged and serialized as `***`, and zeroed when dropped.
 #[derive(Clone, PartialEq, Eq)]
 pub struct MaskedString(Zeroizing<String>);
 
 impl MaskedString {
-    /// Hides this text.
+    /// Wraps a secret.
     pub fn new(text: String) -> Self {
         Self(Zeroizing::new(text))
     }
 
-    /// The secret itself, for whoever has to show it to a node.
+    /// The secret itself, for authenticating to a node.
     pub(crate) fn reveal(&self) -> &str {
         &self.0
     }
 
-    /// Whether `candidate` is the secret; takes the same time wherever the two differ.
+    /// Whether `candidate` is the secret. The time taken does not depend on where they differ.
     pub fn matches(&self, candidate: &str) -> bool {
         let (secret, candidate) = (self.0.as_bytes(), candidate.as_bytes());
         let differing = secret

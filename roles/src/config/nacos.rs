@@ -26,7 +26,7 @@ pub struct NacosConfig {
     pub traced: Addresses,
 }
 
-/// A list of them.
+/// A list of IP addresses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Addresses(pub Vec<IpAddr>);
 

@@ -72,7 +72,7 @@ impl NodeConfig {
 }
 
 impl NodeConfig {
-    /// What it is called: its own name, or that of its host.
+    /// The node's name, which defaults to the host name.
     pub fn name(&self) -> String {
         let host = || {
             let host = rustix::system::uname();
@@ -91,7 +91,7 @@ fn as_text<S: Serializer>(roles: &Roles, serializer: S) -> Result<S::Ok, S::Erro
 pub enum Cores {
     /// One per CPU this process may use.
     All,
-    /// So many.
+    /// A fixed number.
     Count(NonZeroU16),
 }
 
@@ -158,7 +158,7 @@ impl FromStr for Runtime {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Transport {
-    /// The ring where the kernel has what it needs, else plain.
+    /// `Ring` if the kernel supports it, otherwise `Plain`.
     Auto,
     /// A private ring per core.
     Ring,
@@ -179,7 +179,7 @@ impl FromStr for Transport {
     }
 }
 
-/// A name that goes out on the wire.
+/// A name that is valid in protocol messages.
 pub(super) struct WireName(pub(super) String);
 
 impl FromStr for WireName {

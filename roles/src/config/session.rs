@@ -12,9 +12,9 @@ use super::listen::Listen;
 use super::settings::Settings;
 use super::{ADDRESS, as_millis, items};
 
-/// Where clients connect unless they are told otherwise.
+/// The default Bolt port.
 pub const CLIENT_PORT: u16 = 9600;
-/// Where they ask who takes them.
+/// The default session HTTP port, which serves discovery.
 pub(super) const DISCOVERY_PORT: u16 = 9603;
 
 /// The keys of `[session]`.
@@ -114,7 +114,7 @@ impl SessionConfig {
     }
 }
 
-/// Limits of those that have their own.
+/// Connection limits for individual addresses and applications.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Exceptions(pub BTreeMap<Box<str>, usize>);
 

@@ -1,7 +1,8 @@
-//! What was said about each key, by the file, the environment and the flags; the last to speak wins.
+//! The raw value of each key, merged from the file, the environment and the flags. A later source
+//! overrides an earlier one.
 //!
-//! Sections take their values out of it. Whatever nobody took is a key that does not exist, so the list of valid keys
-//! is the code that reads them and cannot drift from it.
+//! Each section takes its values out. Whatever remains is an unknown key, so the code that reads
+//! the keys is the only list of them and cannot drift.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -14,7 +15,7 @@ use std::time::Duration;
 
 use super::error::{ConfigError, ConfigErrors, Place};
 
-/// Environment variables that begin so are settings: `ROLLCALL__SECTION__KEY`.
+/// The prefix of environment variables that are settings: `ROLLCALL__SECTION__KEY`.
 pub(super) const ENVIRONMENT_PREFIX: &str = "ROLLCALL__";
 
 /// The largest configuration file. The limit stops a wrong path, such as a device or a log, from exhausting memory.
@@ -29,11 +30,11 @@ pub struct FlagValue {
     pub section: &'static str,
     /// The key it sets.
     pub key: &'static str,
-    /// What was said.
+    /// The value as given.
     pub value: String,
 }
 
-/// The merged sources, and what was wrong with them so far.
+/// The merged sources, and the errors found so far.
 #[derive(Debug, Default)]
 pub struct Settings {
     said: BTreeMap<(String, String), Said>,
@@ -95,7 +96,7 @@ impl Settings {
         }
     }
 
-    /// Adds what the command line said.
+    /// Adds the values of command-line flags.
     pub fn add_flags(&mut self, flags: impl IntoIterator<Item = FlagValue>) {
         for FlagValue {
             flag,
@@ -126,7 +127,8 @@ impl Settings {
             .insert((section.to_owned(), key.to_owned()), Said { place, value });
     }
 
-    /// The value of a key that `T` can parse, or `default`. `must` tells what would have been accepted.
+    /// The parsed value of a key, or `default`. `must` is the error text that describes valid
+    /// values.
     pub fn parsed<T: FromStr>(
         &mut self,
         section: &'static str,
@@ -193,22 +195,23 @@ impl Settings {
         Duration::from_millis(self.number(section, key, default, range))
     }
 
-    /// The text of a key and where it was said, if it was.
+    /// The origin and raw text of a key, if it is set.
     pub fn text(&mut self, section: &'static str, key: &'static str) -> Option<(Place, String)> {
         self.take(section, key).map(|said| (said.place, said.value))
     }
 
-    /// Notes that a text at `place` is not acceptable.
+    /// Records that a value is invalid.
     pub fn refuse_text(&mut self, place: Place, value: String, problem: &str) {
         self.refuse(Said { place, value }, problem);
     }
 
-    /// The same for what must not be repeated: errors about it must be told through [`Self::refuse_secret`].
+    /// Like [`Self::text`], for a secret. Report its errors with [`Self::reject_secret`], which
+    /// masks the value.
     pub fn secret(&mut self, section: &'static str, key: &'static str) -> Option<(Place, String)> {
         self.text(section, key)
     }
 
-    /// Notes that a secret at `place` is not acceptable, without repeating it.
+    /// Records that a secret is invalid, without including it.
     pub fn refuse_secret(&mut self, place: Place, problem: &str) {
         self.errors.push(ConfigError::Value {
             place,
@@ -217,12 +220,12 @@ impl Settings {
         });
     }
 
-    /// Notes that values which are fine each do not go together.
+    /// Records a conflict between values that are each valid.
     pub fn clash(&mut self, problem: String) {
         self.errors.push(ConfigError::Clash(problem));
     }
 
-    /// Everything that was wrong, unknown keys and sections included.
+    /// Returns all errors, including unknown keys and sections.
     pub fn finish(mut self) -> Result<(), ConfigErrors> {
         self.refuse_unknown_sections();
         self.refuse_unknown_keys();
@@ -278,7 +281,8 @@ impl Settings {
 
     fn refuse_unknown_keys(&mut self) {
         for ((section, key), said) in std::mem::take(&mut self.said) {
-            // A right key in the wrong section is nearer than a similar key in the right one.
+            // The exact key in another section is a better suggestion than a similar key in this
+            // one.
             let candidates = self.keys.iter().map(|known| {
                 let distance = 4 * distance(known.1, &key) + distance(known.0, &section).min(3);
                 (distance, *known)

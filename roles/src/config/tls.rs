@@ -39,14 +39,14 @@ pub struct TlsConfig {
     pub links: Demand,
 }
 
-/// What a port demands of clients.
+/// The TLS mode of a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Demand {
-    /// They speak in the clear.
+    /// Plaintext only.
     Off,
-    /// They may speak TLS.
+    /// TLS or plaintext.
     Accept,
-    /// They must.
+    /// TLS only.
     Require,
 }
 
@@ -103,7 +103,7 @@ impl TlsConfig {
         }
     }
 
-    /// The files that make a port speak TLS, if it is to.
+    /// The files for TLS listeners, if a certificate and key are set.
     pub fn files(&self) -> Option<Files> {
         Some(Files {
             certificate: self.certificate.clone()?,
@@ -116,20 +116,21 @@ impl TlsConfig {
         })
     }
 
-    /// By what nodes are known to whoever asks them with TLS, and what is shown to them.
+    /// The TLS client settings: the authority that verifies nodes, and the certificate to present
+    /// to them.
     pub fn trust(&self) -> Option<Trust> {
         let shown = self.certificate.clone().zip(self.key.clone());
         let authority = self.authority.clone()?;
         Some(Trust { authority, shown })
     }
 
-    /// Whether everybody who comes to a port has a certificate that was signed for it.
+    /// Whether a port in this mode requires a verified client certificate.
     pub(super) fn knows_who_comes(&self, demand: Demand) -> bool {
         let is_known = self.client_authority.is_some() && !self.lets_strangers_in;
         demand == Demand::Require && is_known
     }
 
-    /// Who may come to a port, as a comment before the keys.
+    /// Describes who may connect to a port in this mode.
     pub(super) fn who(&self, demand: Demand) -> &'static str {
         match demand {
             _ if self.knows_who_comes(demand) => {

@@ -1,4 +1,4 @@
-//! What operators have set, as one document that can be kept and put back.
+//! Backup and restore of the operator settings as one JSON document.
 
 use rollcall_core::meta::{MetaCommand, OffApp, OffClient};
 use rollcall_core::model::names::DataInfoId;
@@ -10,7 +10,7 @@ use crate::admin::node::{Node, Proposed};
 use crate::admin::params;
 use crate::admin::reply::{self, Problem};
 
-/// All that operators have set. Switches, the blacklist and the number of copies are values, too.
+/// All operator settings. Switches, the blacklist and the replica count are stored as values.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 struct Backup {
@@ -29,7 +29,7 @@ struct Value {
 
 #[derive(Serialize, Deserialize)]
 struct Off {
-    /// Where, of which application if not all, and what of it is off.
+    /// The address, and whether its publishers, subscribers or both are disabled.
     #[serde(flatten)]
     client: OffClient,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -57,7 +57,7 @@ pub(in crate::admin) fn show(node: &dyn Node) -> Response {
     })
 }
 
-/// `POST /api/operators`: sets what a backup, or a part of one, holds. What it does not name stays as it is.
+/// `POST /api/operators`: restores a full or partial backup. Settings that it omits are unchanged.
 pub(in crate::admin) async fn put_back(
     node: &dyn Node,
     asked: &Asked,
@@ -76,7 +76,7 @@ pub(in crate::admin) async fn put_back(
     Ok(reply::with_note(reply::success(), reply::Came::Met(met)))
 }
 
-/// What is to be said so that the node holds what a backup does.
+/// The commands that bring the node's settings in line with `backup`.
 fn commands(node: &dyn Node, backup: Backup) -> Result<Vec<MetaCommand>, Problem> {
     let (held, mut commands) = (node.meta(), Vec::new());
     for value in backup.values {
@@ -85,7 +85,7 @@ fn commands(node: &dyn Node, backup: Backup) -> Result<Vec<MetaCommand>, Problem
         if before.is_some_and(|it| it.value.as_deref() == Some(&*value.data)) {
             continue;
         }
-        // Above all that clients may have seen.
+        // The version must exceed any that clients may have seen.
         let least = before.map_or(0, |it| it.version.saturating_add(1));
         let version = meta::clock_version(node).max(least);
         commands.push(meta::put_command(id, version, value.data.into())?);

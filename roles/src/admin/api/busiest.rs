@@ -1,4 +1,4 @@
-//! The services that change most, wherever in the cluster they lie, and how many follow each.
+//! The services of the cluster that change most often, with their subscriber counts.
 
 use std::collections::BTreeMap;
 
@@ -15,28 +15,28 @@ use crate::admin::reply;
 use crate::admin::survey::busiest::{followed_here, here, most};
 use crate::admin::survey::everywhere;
 
-/// The answer to `/api/services/busiest`.
+/// The response of `/api/services/busiest`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Busiest {
-    /// Those first that change most.
+    /// The services, highest change rate first.
     pub(crate) services: Vec<Busy>,
-    /// Nodes that did not tell theirs.
+    /// The nodes that did not respond.
     pub(crate) silent: Vec<String>,
 }
 
-/// A service that changed lately.
+/// A service that changed recently.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Busy {
     pub(crate) data_info_id: String,
     pub(crate) changes_per_second: f64,
-    /// How long ago the last was.
+    /// The time since the last change.
     pub(crate) changed_ms_ago: u64,
     pub(crate) publishers: u64,
     pub(crate) subscribers: u64,
 }
 
-/// `/api/services/busiest?named=`: with this in their names.
+/// `/api/services/busiest?named=`: the busiest services whose names contain `named`.
 pub(in crate::admin) async fn show(node: &dyn Node, asked: &Asked) -> Response {
     let named = asked.params.value("named").unwrap_or_default();
     let told = everywhere(node, Survey::Busiest(named.to_owned()), here(node, named)).await;

@@ -1,4 +1,4 @@
-//! Other data centers whose services subscribers of scope global see: which there are, and where clients connect there.
+//! Manages remote data centers, whose services are visible to subscribers with global scope.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::admin::reply::Problem;
 use crate::admin::{params, reply};
 use crate::config::center_server;
 
-/// How long a center waits that the cluster could not be told of.
+/// The delay before a failed proposal of a configured data center is retried.
 const TOLD_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 /// `/api/centers`.
@@ -30,7 +30,8 @@ pub(in crate::admin) fn list(node: &dyn Node) -> Response {
     }))
 }
 
-/// `/api/centers/add?name=&servers=`: one more, or other servers of one that is known.
+/// `/api/centers/add?name=&servers=`: adds a data center, or replaces the servers of an existing
+/// one.
 pub(in crate::admin) async fn add(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
     let name = name(asked)?;
     if name == node.facts().data_center {
@@ -61,7 +62,8 @@ fn put(node: &dyn Node, center: &Center) -> MetaCommand {
     }
 }
 
-/// Has the cluster know a center of the configuration, unless operators have said something of it before. Waits for as long as it cannot be told.
+/// Adds a data center from the configuration file, unless the cluster already has a record of it,
+/// even a removed one. Retries until the cluster accepts or refuses it.
 pub(crate) async fn configure(node: Rc<dyn Node>, center: Center) {
     while node.meta().provided(&Center::id(&center.name)).is_none() {
         let command = put(&*node, &center);
@@ -78,7 +80,7 @@ pub(crate) async fn configure(node: Rc<dyn Node>, center: Center) {
     }
 }
 
-/// `/api/centers/remove?name=`: its services are shown no more.
+/// `/api/centers/remove?name=`: removes a data center and hides its services.
 pub(in crate::admin) async fn remove(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
     let name = name(asked)?;
     let known = Center::all(&node.meta());

@@ -1,8 +1,9 @@
-//! Taking clients off and on again.
+//! Disables and enables clients.
 //!
-//! Two different things: by connection (5.4.2) or by address at this node (6.x) it is done once, and what the client
-//! registers later counts. As a lasting change (6.x) the address stays off until it is taken on. Where many applications share an address,
-//! one of them can be named beside it, which no version of the original knows.
+//! There are two kinds. A one-time change, by connection (SOFARegistry 5.4.2) or by address on this
+//! node (6.x), does not affect later registrations. A persistent change (6.x) keeps the address
+//! disabled until it is enabled. As an extension, a request can name one of the applications that
+//! share an address.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -20,9 +21,10 @@ use crate::admin::node::{Node, Proposed};
 use crate::admin::params::{self, Params};
 use crate::admin::reply::{self, Came, Outcome, OutcomeWith, Problem};
 
-/// `/api/clients/off` and `/on` with `{"connectIds":[…]}`, each `"ip:port"` or the object of 6.x.
+/// `/api/clients/off` and `/on` with `{"connectIds":[…]}`, each `"ip:port"` or a 6.x object.
 ///
-/// A connection that is not there is success: an operator tells all nodes and only one has it.
+/// An unknown connection is not an error: operators send the request to all nodes, and only one has
+/// the connection.
 pub(in crate::admin) async fn connections(
     node: &dyn Node,
     asked: &Asked,
@@ -88,14 +90,14 @@ fn connect_id(id: &Value) -> Result<SocketAddr, Problem> {
     }
 }
 
-/// What a form names: all clients at these addresses, or those of one application there.
+/// The clients that a form selects: all at these addresses, or those of one application.
 struct Named {
     ips: Vec<IpAddr>,
     app: Option<Name>,
 }
 
 impl Named {
-    /// `None` if no address is named.
+    /// Returns `None` if the form names no address.
     fn in_form(asked: &Asked) -> Result<Option<Self>, Problem> {
         let form = Params::of_form(asked.headers(), &asked.request.body)?;
         let app = form.given("app");
@@ -112,7 +114,7 @@ impl Named {
         }
     }
 
-    /// The lasting change.
+    /// The command that makes the change persistent.
     fn turned(self, turn: Turn) -> MetaCommand {
         let Self { ips, app } = self;
         let off = |ip| OffApp {
@@ -141,7 +143,8 @@ fn taking_off(clients: Vec<OffApp>) -> MetaCommand {
     }
 }
 
-/// `/api/clientManager/clientOff` and `clientOpen` of the session port: the connections that these clients have here.
+/// `/api/clientManager/clientOff` and `clientOpen` on the session port: a one-time change of the
+/// clients' connections to this node.
 pub(in crate::admin) async fn here(
     node: &dyn Node,
     asked: &Asked,
@@ -158,7 +161,8 @@ pub(in crate::admin) async fn here(
     Ok(done(met))
 }
 
-/// The same of the meta port: for good, and for all sessions.
+/// `/api/clientManager/clientOff` and `clientOpen` on the meta port: a persistent change on all
+/// session nodes.
 pub(in crate::admin) async fn lasting(
     node: &dyn Node,
     asked: &Asked,
@@ -170,7 +174,8 @@ pub(in crate::admin) async fn lasting(
     }
 }
 
-/// `/api/clientManager/persistence/…` of the session port: the same, answered with the version of the list.
+/// `/api/clientManager/persistence/…` on the session port: a persistent change that returns the
+/// version of the list of disabled clients.
 pub(in crate::admin) async fn versioned(
     node: &dyn Node,
     asked: &Asked,
@@ -192,7 +197,8 @@ pub(in crate::admin) async fn versioned(
     Ok(reply::with_note(response, came))
 }
 
-/// `/api/clientManager/clientOffWithSub`: `ips` is a list of `{"address","pub","sub"}`, each with an `"app"` if not all there are meant.
+/// `/api/clientManager/clientOffWithSub`: `ips` is a list of `{"address","pub","sub"}`, each with
+/// an optional `"app"`.
 pub(in crate::admin) async fn lasting_by_side(
     node: &dyn Node,
     asked: &Asked,
@@ -243,7 +249,7 @@ fn entry(client: &Value) -> Result<OffApp, Problem> {
     Ok(OffApp { app, client })
 }
 
-/// Proposes the lasting change; the inner error is an answer, not a failure.
+/// Proposes the persistent change. The inner error is a refusal, which is returned with status 200.
 async fn change(
     node: &dyn Node,
     asked: &Asked,
@@ -256,7 +262,8 @@ async fn change(
     Ok(proposed.map_err(|refusal| refusal.to_string()))
 }
 
-/// `/api/clientManager/query`: the list, as 6.x shows it, and beside it the applications, if any is off.
+/// `/api/clientManager/query`: the disabled addresses in the 6.x format, plus the disabled
+/// applications if there are any.
 pub(in crate::admin) fn query(node: &dyn Node) -> Response {
     #[derive(Serialize)]
     #[serde(rename_all = "camelCase")]
@@ -301,7 +308,7 @@ pub(in crate::admin) fn query(node: &dyn Node) -> Response {
     })
 }
 
-/// `/api/clientManager/zone/queryClientOff`: the addresses that are off, by session node.
+/// `/api/clientManager/zone/queryClientOff`: the disabled addresses, by session node.
 pub(in crate::admin) fn query_zone(node: &dyn Node, asked: &Asked) -> Response {
     let host = discovery::own_host(node, &node.facts(), &asked.request);
     let ips: Vec<String> = node
@@ -317,7 +324,7 @@ pub(in crate::admin) fn query_zone(node: &dyn Node, asked: &Asked) -> Response {
     })
 }
 
-/// `{"success":true,"message":""}`: these endpoints have an empty message where others have none.
+/// `{"success":true,"message":""}`: these endpoints return an empty message instead of null.
 fn done(met: u64) -> Response {
     let outcome = Outcome {
         success: true,

@@ -1,4 +1,4 @@
-//! The cluster as this node knows it: for `rollcall status`, and for whoever wants it as JSON.
+//! This node's view of the cluster, as used by `rollcall status`, and changes to slot placement.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,8 @@ use crate::admin::reply::Problem;
 use crate::admin::{gather, params, reply};
 use crate::config::COPIES;
 
-/// `/api/cluster`: the nodes, who leads, what each serves as far as it says. Ids are texts, as they have more digits than some readers keep.
+/// `/api/cluster`: the nodes, the leader, and the counts of each node that responds. Ids are
+/// strings, because some JSON parsers lose precision on 64-bit numbers.
 pub(in crate::admin) async fn show(node: &dyn Node) -> Response {
     let facts = node.facts();
     let Some(cluster) = node.cluster() else {
@@ -29,7 +30,7 @@ pub(in crate::admin) async fn show(node: &dyn Node) -> Response {
         });
         return reply::json(&alone);
     };
-    // All are asked at once.
+    // Send all queries before awaiting any.
     let counting: Vec<_> = cluster
         .nodes
         .iter()
@@ -71,7 +72,8 @@ pub(in crate::admin) async fn show(node: &dyn Node) -> Response {
     }))
 }
 
-/// `/api/servers/slot?dataInfoId=`: which slot a service has, who decides about it, and who has copies. A node alone has no slots.
+/// `/api/servers/slot?dataInfoId=`: a service's slot, its owner and its replicas. A standalone node
+/// has no slots.
 pub(in crate::admin) fn slot(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
     let id = params::data_info_id("dataInfoId", asked.params.required("dataInfoId")?)?;
     let found = node.slot_of(&id);
@@ -93,8 +95,8 @@ pub(in crate::admin) fn slot(node: &dyn Node, asked: &Asked) -> Result<Response,
     })))
 }
 
-/// `/api/cluster/drain?node=` and `/api/cluster/undrain?node=`: a node hands over all that it keeps, or takes part again. It is named by its name,
-/// id or address.
+/// `/api/cluster/drain?node=` and `/api/cluster/undrain?node=`: moves all slots off a node, or lets
+/// it hold slots again. `node` is a name, id or address.
 pub(in crate::admin) async fn set_state(
     node: &dyn Node,
     asked: &Asked,
@@ -120,7 +122,8 @@ pub(in crate::admin) async fn set_state(
     }
 }
 
-/// What has everybody know that a node is drained, or is no more: it counts also when the node comes back. Nothing if it is known.
+/// The command that records whether a node is drained, so that the state survives the node's
+/// restart. Returns `None` if the record is already correct.
 fn remember(node: &dyn Node, meant: NodeId, is_drained: bool) -> Option<MetaCommand> {
     if drained::is_drained(&node.meta(), meant) == is_drained {
         return None;
@@ -141,14 +144,14 @@ fn remember(node: &dyn Node, meant: NodeId, is_drained: bool) -> Option<MetaComm
     })
 }
 
-/// The cluster in which a node is named.
+/// The node's cluster, or an error on a standalone node.
 pub(in crate::admin) fn of(node: &dyn Node) -> Result<ClusterFacts, Problem> {
     node.cluster().ok_or(Problem::Invalid {
         why: "this node is not part of a cluster".into(),
     })
 }
 
-/// The node of a cluster that has this name, id or address.
+/// Finds the node with this name, id or address.
 pub(in crate::admin) fn find<'a>(
     cluster: &'a ClusterFacts,
     name: &str,
@@ -168,7 +171,7 @@ pub(in crate::admin) fn find<'a>(
     }
 }
 
-/// `/api/cluster/copies?count=`: on how many nodes each service is kept from here on.
+/// `/api/cluster/copies?count=`: sets how many nodes store each service.
 pub(in crate::admin) async fn set_copies(
     node: &dyn Node,
     asked: &Asked,
@@ -178,7 +181,7 @@ pub(in crate::admin) async fn set_copies(
     meta::apply(node, MetaCommand::Copies { copies, version }).await
 }
 
-/// On how many nodes a service can be kept.
+/// Parses a replica count and checks its range.
 pub(in crate::admin) fn parse_copies(name: &'static str, text: &str) -> Result<u8, Problem> {
     let copies = text.parse().ok().filter(|copies| COPIES.contains(copies));
     let (least, most) = (COPIES.start(), COPIES.end());

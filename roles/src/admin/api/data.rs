@@ -1,4 +1,4 @@
-//! What the data port (9622) tells about the datums of this node.
+//! The handlers of the data port (9622), which show the stored datums.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -45,7 +45,7 @@ pub(in crate::admin) async fn datum(
     }
 }
 
-/// A datum that lies on other nodes, as the first of them tells it that answers.
+/// Fetches a datum that other nodes store from the first of them that responds.
 async fn datum_elsewhere(
     node: &dyn Node,
     id: &DataInfoId,
@@ -75,7 +75,7 @@ async fn datum_elsewhere(
     Err(Problem::Unavailable { why })
 }
 
-/// A datum as this node has it.
+/// This node's replica of a datum.
 pub(in crate::admin) async fn own_datum(
     node: &Rc<dyn Node>,
     id: &DataInfoId,
@@ -87,7 +87,8 @@ pub(in crate::admin) async fn own_datum(
     }
 }
 
-/// The fields in the sequence of 5.4.2. The publishers are read after the version, so under change they may be newer.
+/// Writes the fields in the order of SOFARegistry 5.4.2. The publishers are read after the version,
+/// so they may be newer than it.
 async fn write_datum(
     node: &Rc<dyn Node>,
     data_center: String,
@@ -129,7 +130,7 @@ fn stored(of: Selection) -> impl Fn(Cursor) -> Query {
     }
 }
 
-/// A publisher under its id.
+/// Writes a publisher, keyed by its registration id.
 async fn write_entry(out: &mut Out, mut row: PublisherRow) {
     out.veil(&mut row.registration);
     out.value(&row.registration.regist_id.to_string()).await;
@@ -137,8 +138,8 @@ async fn write_entry(out: &mut Out, mut row: PublisherRow) {
     out.value(&shape::publisher(&row)).await;
 }
 
-/// `/digest/connect/query` with `{"ip":"port"}`, or as 6.x has it, `{"ip:port":"sessionIp:port"}`: what these connections
-/// published, by connection.
+/// `/digest/connect/query` with `{"ip":"port"}` or, as in 6.x, `{"ip:port":"sessionIp:port"}`: the
+/// publishers of these connections, grouped by connection.
 pub(in crate::admin) async fn by_connection(
     node: &Rc<dyn Node>,
     asked: &Asked,
@@ -176,8 +177,8 @@ pub(in crate::admin) async fn by_connection(
     .await
 }
 
-/// Writes what the first of these connections published, of as many as may be held at a time: all that were asked for are one walk over
-/// the datums, unless they hold very much. Says how many were written, and who is left.
+/// Writes the publishers of as many leading connections as fit in memory, and returns their number
+/// and the remaining connections. One scan of the datums usually covers all of them.
 async fn write_first<'a>(
     out: &mut Out,
     connections: &'a [(String, SocketAddr)],
@@ -214,20 +215,21 @@ async fn write_first<'a>(
     Ok((first.len(), left))
 }
 
-/// Tests write as JSON what is beyond it, so there it is less.
+/// The memory limit for grouped publishers. It is lower in tests, which exceed it and serialize the
+/// result.
 pub(in crate::admin) const GROUPED_BYTES_MAX: usize = if cfg!(test) {
     1 << 20
 } else {
     limits::HTTP_GROUPED_BYTES_MAX
 };
 
-/// Publishers by the connection that they came on.
+/// Publishers grouped by their connection.
 struct Grouped {
-    /// Of each address the place where it is listed first.
+    /// The index at which each address first appears in the request.
     listed: BTreeMap<SocketAddr, usize>,
     by_place: BTreeMap<usize, Vec<HeldPublisher>>,
     bytes: usize,
-    /// The connections before this place are gathered whole.
+    /// The connections before this index are complete.
     whole: usize,
 }
 
@@ -253,7 +255,8 @@ impl Grouped {
         Ok(grouped)
     }
 
-    /// Above the limit the last connections are let go, and are left for another walk.
+    /// Adds a publisher. Above the limit, the last connections are dropped and left for another
+    /// scan.
     fn add(&mut self, held: HeldPublisher) {
         let listed = self.listed.get(&held.publisher.address.into()).copied();
         let Some(place) = listed.filter(|&place| place < self.whole) else {
@@ -276,7 +279,7 @@ impl Grouped {
     }
 }
 
-/// What a publisher takes while it is held here, should the core let it go meanwhile.
+/// The memory that a publisher occupies here if its core drops it in the meantime.
 fn weight(held: &HeldPublisher) -> usize {
     size_of::<HeldPublisher>() + size_of::<Publisher>() + held.publisher.boxes.bytes().len()
 }
@@ -289,7 +292,8 @@ fn with_port(ip: &str, port: &str) -> String {
     }
 }
 
-/// `/digest/datum/count`. After a restart it also says how many publishers are served and await their client.
+/// `/digest/datum/count`. After a restart it also counts recovered publishers whose clients have
+/// not reconnected.
 pub(in crate::admin) async fn count(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
     let counts = gather::counts(node).await?;
     let data_center = node.facts().data_center;
@@ -308,7 +312,7 @@ pub(in crate::admin) async fn count(node: &dyn Node, asked: &Asked) -> Result<Re
     Ok(declared(asked, line))
 }
 
-/// `/datum/api/getDatumSizes`: how many datums each data center has.
+/// `/datum/api/getDatumSizes`: the number of datums in each data center.
 pub(in crate::admin) async fn sizes(node: &dyn Node) -> Result<Response, Problem> {
     let counts = gather::counts(node).await?;
     Ok(reply::json(
@@ -316,7 +320,7 @@ pub(in crate::admin) async fn sizes(node: &dyn Node) -> Result<Response, Problem
     ))
 }
 
-/// `/datum/api/summary/query`: how many publishers each datum has.
+/// `/datum/api/summary/query`: the number of publishers of each datum.
 pub(in crate::admin) async fn summary(node: &Rc<dyn Node>) -> Result<Response, Problem> {
     Out::answer(node, async |out| {
         out.raw("{").await;
@@ -332,7 +336,8 @@ pub(in crate::admin) async fn summary(node: &Rc<dyn Node>) -> Result<Response, P
     .await
 }
 
-/// `/digest/datum/getDataInfoIdList`: data center, id and number of publishers of each datum, with commas between.
+/// `/digest/datum/getDataInfoIdList`: each datum's data center, id and publisher count, separated
+/// by commas.
 pub(in crate::admin) async fn data_info_ids(node: &Rc<dyn Node>) -> Result<Response, Problem> {
     let data_center = node.facts().data_center;
     Out::answer(node, async move |out| {
@@ -349,7 +354,8 @@ pub(in crate::admin) async fn data_info_ids(node: &Rc<dyn Node>) -> Result<Respo
     .await
 }
 
-/// `/digest/{type}/serverList/query`: the hosts of a role by data center; of data nodes only the others, as in 5.4.2.
+/// `/digest/{type}/serverList/query`: the hosts of a role by data center. As in SOFARegistry 5.4.2,
+/// the list of data nodes excludes this node.
 pub(in crate::admin) fn server_list(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
     let facts = node.facts();
     let has_role = role_of(&asked.capture)?;

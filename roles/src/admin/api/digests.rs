@@ -1,4 +1,5 @@
-//! Digests of the whole cluster, whichever node is asked: what lies on others is asked of them, and is never left out in silence.
+//! Answers the queries of other nodes' admin servers, so that any node can report on the whole
+//! cluster.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -11,10 +12,11 @@ use crate::admin::node::Node;
 use crate::admin::peer_query::Digest;
 use crate::admin::survey;
 
-/// How long another node may take.
+/// How long to wait for another node's answer.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 
-/// What this node alone has to say to it, as JSON; nothing if it cannot tell all of it, or if that is too long for a link.
+/// This node's answer as JSON. Returns `None` if the answer would be incomplete or too large for a
+/// peer link.
 pub(crate) async fn answer(node: Rc<dyn Node>, digest: Digest) -> Option<Vec<u8>> {
     let told = match digest {
         Digest::Registrations(kinds, id) => {

@@ -1,8 +1,9 @@
-//! Where clients find a session server: the few answers that every client parses, in exactly the form they parse.
+//! Server discovery: the endpoints from which clients get the list of session servers.
 //!
-//! The Java client splits at `;` and `:`, takes a trailing newline for a part of the port, and holds an empty list for the
-//! truth; so there is no newline here, a zone without servers is shown all servers, and an IPv6 address is named only where
-//! there is nothing else. Which address of this node that is, `own` decides.
+//! The format is exact. The Java client splits at `;` and `:`, reads a trailing newline as part of
+//! the port, and trusts an empty list. Responses therefore have no newline, a zone without servers
+//! gets all servers, and an IPv6 address is the last resort. `local_address` chooses this node's
+//! own address.
 
 mod own;
 
@@ -16,12 +17,12 @@ use crate::admin::gather;
 use crate::admin::node::{Facts, Node, Phase, Welcome};
 use crate::admin::reply::{JSON, Makes, Problem, check_accept, json, text, typed};
 
-/// A session server as a client is told of it.
+/// A session server in a discovery response.
 #[derive(Debug, PartialEq, Eq)]
 struct Server {
     address: String,
     zone: String,
-    /// `None` for this node, whose connections only its cores know.
+    /// `None` for this node, because only its cores know the count.
     connections: Option<u64>,
     welcome: Welcome,
 }
@@ -31,7 +32,7 @@ pub(in crate::admin) fn servers(node: &dyn Node, asked: &Asked) -> Result<Respon
     Ok(text(joined(&of_zone(node, asked))))
 }
 
-/// `/api/servers/query.json`: the same as a list.
+/// `/api/servers/query.json`: the servers as a JSON list.
 pub(in crate::admin) fn servers_json(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
     let servers = of_zone(node, asked);
     Ok(json(&addresses(&servers)))
@@ -51,7 +52,7 @@ pub(in crate::admin) async fn servers_with_weight(
     Ok(text(weighted.collect::<Vec<_>>().join(";")))
 }
 
-/// `/api/servers/dataCenter`: all servers, whatever their zone.
+/// `/api/servers/dataCenter`: the servers of all zones.
 pub(in crate::admin) fn servers_of_data_center(
     node: &dyn Node,
     asked: &Asked,
@@ -60,7 +61,7 @@ pub(in crate::admin) fn servers_of_data_center(
     Ok(json(&addresses(&servers)))
 }
 
-/// `/api/servers/alive`: text, or what is wanted instead.
+/// `/api/servers/alive`: `OK` as text, or labelled as JSON if the client accepts only that.
 pub(in crate::admin) fn alive(asked: &Asked) -> Response {
     let wants = |makes| check_accept(asked.headers(), makes).is_ok();
     if !wants(Makes::Text) && wants(Makes::Json) {
@@ -70,13 +71,13 @@ pub(in crate::admin) fn alive(asked: &Asked) -> Response {
     }
 }
 
-/// `/api/servers/connectionNum`: how many client connections this node has.
+/// `/api/servers/connectionNum`: the number of client connections to this node.
 pub(in crate::admin) async fn connection_number(node: &dyn Node) -> Result<Response, Problem> {
     let connections = gather::counts(node).await?.connections;
     Ok(text(connections.to_string()))
 }
 
-/// This node's host as the asker should write it, without a port; for lists of nodes.
+/// This node's host, without a port, as the caller can reach it. Used in lists of nodes.
 pub(in crate::admin) fn own_host(node: &dyn Node, facts: &Facts, request: &Request) -> String {
     match own::named(node, facts, request) {
         Ok(named) => named.host,
@@ -95,8 +96,8 @@ fn addresses(servers: &[Server]) -> Vec<&str> {
         .collect()
 }
 
-/// The servers of the zone that is asked for, of our own zone if none is, and of all zones if that zone has none: a client
-/// without a server could do nothing, and none can tell the difference.
+/// The servers of the requested zone, which defaults to this node's. If that zone has none, returns
+/// those of all zones: a client cannot work without a server, and cannot tell the difference.
 fn of_zone(node: &dyn Node, asked: &Asked) -> Vec<Server> {
     let facts = node.facts();
     let zone = asked
@@ -110,14 +111,15 @@ fn of_zone(node: &dyn Node, asked: &Asked) -> Vec<Server> {
     welcoming(servers)
 }
 
-/// Those of which this is true, or all where it is true of none.
+/// Keeps the servers that match, or all of them if none matches.
 fn keep_if_any(servers: &mut Vec<Server>, is_so: impl Fn(&Server) -> bool) {
     if servers.iter().any(&is_so) {
         servers.retain(is_so);
     }
 }
 
-/// Where some have too few clients, those alone, with one of the others in case they fail; each asker is told another one.
+/// If some servers have too few clients, returns only those, plus one random other server as a
+/// fallback.
 fn welcoming(servers: Vec<Server>) -> Vec<Server> {
     let wants = |it: &Server| it.welcome == Welcome::First;
     let (mut first, mut others): (Vec<_>, Vec<_>) = servers.into_iter().partition(wants);
@@ -130,23 +132,23 @@ fn welcoming(servers: Vec<Server>) -> Vec<Server> {
     first
 }
 
-/// All servers that take clients and show them the same, this one first.
+/// All session servers that accept clients and serve the same data, this node first.
 fn all(node: &dyn Node, facts: &Facts, asked: &Asked) -> Vec<Server> {
-    // Where a tunnel leads, only the tunnel knows.
+    // A client behind a tunnel can reach only the node at the tunnel's end.
     let is_tunnelled = own::tunnel(&asked.request).is_some();
     let others = facts.others.iter().filter(|other| other.roles.session);
     let others = others.filter(|_| !is_tunnelled);
     let others = others.map(|other| Server {
         address: with_port(&other.host, other.bolt_port),
         zone: other.zone.clone(),
-        // As many as here, where that is not known: no node is preferred for it.
+        // An unknown count is reported as this node's count, so that neither is preferred.
         connections: other.connections,
         welcome: other.welcome,
     });
     this(node, facts, asked).into_iter().chain(others).collect()
 }
 
-/// This node, if it takes clients and there is a way to name it to this one.
+/// This node, if it accepts clients and has an address that this client can reach.
 fn this(node: &dyn Node, facts: &Facts, asked: &Asked) -> Option<Server> {
     if !facts.roles.session || facts.phase != Phase::Serving {
         return None;

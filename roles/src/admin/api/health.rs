@@ -1,6 +1,7 @@
-//! Whether a node is alive and ready, in the words of SOFARegistry and in those of today's platforms.
+//! Liveness and readiness checks, in SOFARegistry's format and as `/livez` and `/readyz`.
 //!
-//! A node that waits for its cluster says that it is starting; all parts of its roles are up before it says anything else.
+//! A node that waits for its cluster reports that it is starting. It reports another state only
+//! after all parts of its roles are up.
 
 use hyper::StatusCode;
 use rollcall_io::http::Response;
@@ -9,7 +10,8 @@ use crate::admin::Role;
 use crate::admin::node::{Facts, Phase};
 use crate::admin::reply::{Outcome, json_with, text};
 
-/// `/health/check`: 200 or 500 with the parts, as monitoring of SOFARegistry reads them, and why it is degraded if it is.
+/// `/health/check`: 200 or 500 with the component states that SOFARegistry monitoring parses, and
+/// the reasons if the node is degraded.
 pub(in crate::admin) fn check(role: Role, facts: &Facts) -> Response {
     let started = facts.phase != Phase::Starting;
     let success = is_ready(role, facts);
@@ -57,12 +59,12 @@ fn raft_status(facts: &Facts) -> &'static str {
     }
 }
 
-/// `/livez`: whoever can answer is alive.
+/// `/livez`: succeeds whenever the node can respond.
 pub(in crate::admin) fn alive() -> Response {
     text("ok")
 }
 
-/// `/readyz`: whether traffic should come here.
+/// `/readyz`: whether the node should receive traffic.
 pub(in crate::admin) fn ready(role: Role, facts: &Facts) -> Response {
     if is_ready(role, facts) {
         return degraded(facts).map_or_else(|| text("ok"), text);
@@ -76,7 +78,7 @@ pub(in crate::admin) fn ready(role: Role, facts: &Facts) -> Response {
     response
 }
 
-/// What is wrong with a node that serves all the same.
+/// The reasons why a serving node is degraded, if any.
 fn degraded(facts: &Facts) -> Option<String> {
     let troubles = facts.troubles.join("; ");
     (!troubles.is_empty()).then(|| format!("degraded: {troubles}"))
@@ -87,9 +89,10 @@ pub(in crate::admin) fn version() -> Response {
     text(concat!("rollcall ", env!("CARGO_PKG_VERSION")))
 }
 
-/// A draining node still stores and still takes operators' commands; it only wants no clients.
+/// A draining node still stores data and accepts admin commands; only its session role is not
+/// ready.
 fn is_ready(role: Role, facts: &Facts) -> bool {
-    // Without a leader clients are served all the same.
+    // Only the meta role needs a leader. Clients are served without one.
     let is_led = facts.raft.is_none_or(|raft| raft.is_ready);
     match facts.phase {
         Phase::Starting => false,

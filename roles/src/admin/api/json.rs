@@ -1,4 +1,5 @@
-//! Rows in the JSON of SOFARegistry 5.4.2: the same names in the same order, so that scripts which read them go on working.
+//! Query rows in the JSON format of SOFARegistry 5.4.2. Field names and order match, so existing
+//! scripts keep working.
 
 use std::net::SocketAddr;
 
@@ -34,7 +35,7 @@ pub(in crate::admin) struct Registration<'a> {
     kind: Kind<'a>,
 }
 
-/// What only one kind of registration has.
+/// The fields specific to one kind of registration.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Kind<'a> {
@@ -52,11 +53,11 @@ enum Kind<'a> {
     Watcher { data_type: &'static str },
 }
 
-/// An object without fields. Attributes may hold signatures, which are nobody's business.
+/// An empty object. Attributes are withheld because they may contain signatures.
 #[derive(Serialize)]
 struct Empty {}
 
-/// An address as 5.4.2 shows it.
+/// An address in the format of SOFARegistry 5.4.2.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(in crate::admin) struct Url {
@@ -104,7 +105,8 @@ impl Url {
     }
 }
 
-/// One published string: as 5.4.2 shows it, a serialized Java string in base64, and readable beside.
+/// One published string: a serialized Java string in base64, as in SOFARegistry 5.4.2, plus the
+/// plain text.
 #[derive(Serialize)]
 struct DataBox<'a> {
     bytes: String,
@@ -170,7 +172,7 @@ fn registration<'a>(
     }
 }
 
-/// Takes the ids out of what another node tells of registrations.
+/// Replaces the registration ids in another node's response with aliases.
 pub(in crate::admin) fn veil(told: &mut Value) {
     let alias = |id: &str| RegisterId::new(id).alias().to_string();
     match told {
@@ -189,7 +191,7 @@ pub(in crate::admin) fn veil(told: &mut Value) {
     }
 }
 
-/// A connection with all that is known of it; no original shows this.
+/// The details of a connection. SOFARegistry has no equivalent.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(in crate::admin) struct Connection<'a> {
@@ -247,7 +249,7 @@ fn java_string(text: &str) -> Vec<u8> {
     bytes
 }
 
-/// Two bytes for NUL, and three for each half of a surrogate pair.
+/// Java's modified UTF-8: two bytes for NUL, and three for each half of a surrogate pair.
 fn modified_utf8(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len());
     for unit in text.encode_utf16() {
@@ -281,7 +283,7 @@ fn base64(bytes: &[u8]) -> String {
     text
 }
 
-/// What Java's `String.hashCode` makes of a text.
+/// Java's `String.hashCode`.
 pub(in crate::admin) fn java_hash(text: &str) -> i32 {
     text.encode_utf16().fold(0, |hash: i32, unit| {
         hash.wrapping_mul(31).wrapping_add(i32::from(unit))

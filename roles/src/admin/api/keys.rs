@@ -1,4 +1,5 @@
-//! Access keys: who may publish, subscribe and give orders. A secret is told once, to whoever has the key made.
+//! Manages access keys, which grant publish, subscribe and admin permissions. A key's secret is
+//! returned only by the request that adds the key.
 
 use rollcall_core::auth::{ANONYMOUS, Key, Pattern, Power};
 use rollcall_core::limits;
@@ -23,7 +24,8 @@ pub(in crate::admin) fn list(node: &dyn Node) -> Response {
     reply::json(&entries.collect::<Vec<_>>())
 }
 
-/// `/api/access/add?name=&publish=&subscribe=&may=&anyway=`: one more, or other rights for one that is there, which keeps its secret.
+/// `/api/access/add?name=&publish=&subscribe=&may=&anyway=`: adds a key, or changes the permissions
+/// of an existing key, which keeps its secret.
 pub(in crate::admin) async fn add(
     node: &dyn Node,
     asked: &Asked,
@@ -88,7 +90,7 @@ pub(in crate::admin) async fn add(
     }
 }
 
-/// `/api/access/remove?name=`: whoever has it is a stranger from here on.
+/// `/api/access/remove?name=`: revokes a key.
 pub(in crate::admin) async fn remove(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
     let name = centers::name(asked)?;
     if Key::find(&node.meta(), name).is_none() {

@@ -1,4 +1,4 @@
-//! The links between this node and others, as they are at this moment.
+//! The current peer links of this node.
 
 use rollcall_core::cluster::link::Identity;
 use rollcall_io::http::Response;
@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use crate::admin::node::Facts;
 use crate::admin::reply;
 
-/// `/api/links`: who this node is in its cluster, and each link that is up. Ids are texts, as they have more digits than some readers keep.
+/// `/api/links`: this node's identity and each established link. Ids are strings, because some JSON
+/// parsers lose precision on 64-bit numbers.
 pub(in crate::admin) fn list(facts: &Facts) -> Response {
     let Some(local) = &facts.cluster else {
         return reply::json(&json!({ "cluster": null, "node": null, "links": [] }));

@@ -1,4 +1,4 @@
-//! How busy a node is, as its cores have counted: whoever asks twice knows what happened between.
+//! The load counters of any node in the cluster. Clients compute rates from two responses.
 
 use rollcall_io::http::Response;
 
@@ -8,7 +8,7 @@ use crate::admin::peer_query::{Digest, Survey};
 use crate::admin::reply::{JSON, Problem, json, typed};
 use crate::admin::survey::load::Load;
 
-/// `/api/load?node=`: those of a node of the cluster, which is named by its name, id or address, or of this one.
+/// `/api/load?node=`: the counters of the node with this name, id or address, or of this node.
 pub(in crate::admin) async fn show(node: &dyn Node, asked: &Asked) -> Result<Response, Problem> {
     let facts = node.cluster().zip(asked.params.value("node"));
     let Some((facts, name)) = facts else {

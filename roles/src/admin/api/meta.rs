@@ -1,4 +1,4 @@
-//! What the meta port (9615) tells of the nodes, and what operators change there.
+//! The handlers of the meta port (9615): node lists, switches and stored values.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -34,7 +34,7 @@ pub(in crate::admin) fn nodes(node: &dyn Node, asked: &Asked) -> Result<Response
     Ok(reply::json(&json!({ facts.data_center: entries })))
 }
 
-/// A node in the fields that 5.4.2 shows for its role.
+/// A node with the fields that SOFARegistry 5.4.2 shows for its role.
 fn node_entry(role: &str, host: &str, zone: &str, data_center: &str) -> Value {
     let url = Url::of_host(host);
     match role {
@@ -61,7 +61,7 @@ pub(in crate::admin) fn push_switch(node: &dyn Node) -> Response {
     }
 }
 
-/// `/renewSwitch/get`: texts, also for what was never turned.
+/// `/renewSwitch/get`: the switches as strings, with `"null"` for one that was never set.
 pub(in crate::admin) fn renew_switches(node: &dyn Node) -> Response {
     let meta = node.meta();
     let text = |switch| {
@@ -74,7 +74,8 @@ pub(in crate::admin) fn renew_switches(node: &dyn Node) -> Response {
     }))
 }
 
-/// `/decisionMode`: 5.4.2 keeps the mode and reads it nowhere, so that only scripts which set it can tell that there is none here.
+/// `/decisionMode`: validates the mode and ignores it. SOFARegistry 5.4.2 stores it but never reads
+/// it, so the endpoint exists only for scripts that set it.
 pub(in crate::admin) fn decision_mode(asked: &Asked) -> Result<Response, Problem> {
     match asked.request.body.trim_ascii() {
         b"" | b"\"RUNTIME\"" | b"\"OFF\"" => Ok(reply::success()),
@@ -103,7 +104,7 @@ pub(in crate::admin) async fn turn(
     Ok(reply::success())
 }
 
-/// `/blacklist/update`: replaces the lists.
+/// `/blacklist/update`: replaces the blacklist.
 pub(in crate::admin) async fn blacklist(
     node: &dyn Node,
     asked: &Asked,
@@ -172,7 +173,7 @@ fn parse_ips(name: &str, ips: &Value) -> Result<BTreeSet<IpAddr>, Problem> {
         .collect()
 }
 
-/// A stored value as an operator sends it.
+/// A stored value in a request body.
 struct Persistence {
     id: DataInfoId,
     version: i64,
@@ -210,7 +211,7 @@ impl Persistence {
 
 const PERSISTENCE_FIELDS: [&str; 5] = ["dataId", "group", "instanceId", "version", "data"];
 
-/// A text, or a number or truth value as its text, as Java's parser takes it.
+/// Reads a string field. Like Java's parser, it also accepts a number or a boolean.
 fn text_field(fields: &Map<String, Value>, name: &'static str) -> Result<Option<String>, Problem> {
     match fields.get(name) {
         None | Some(Value::Null) => Ok(None),
@@ -244,7 +245,7 @@ pub(in crate::admin) async fn put(node: &dyn Node, asked: &Asked) -> Result<Resp
     apply(node, put_command(id, version, value)?).await
 }
 
-/// A setting of the registry itself may be put as a value, too; it is then what it means.
+/// The command that stores a value. The id of a built-in setting yields that setting's own command.
 pub(in crate::admin) fn put_command(
     id: DataInfoId,
     version: i64,
@@ -364,12 +365,13 @@ pub(in crate::admin) fn shutdown_query(node: &dyn Node) -> Response {
     reply::json(&json!({ "switch": node.meta().is_shutdown_requested().to_string() }))
 }
 
-/// The version of a setting: the clock, as in 5.4.2. The state raises it if it would not grow.
+/// The version for a setting: the wall clock, as in SOFARegistry 5.4.2. The meta state raises it if
+/// it would not increase.
 pub(in crate::admin) fn clock_version(node: &dyn Node) -> i64 {
     i64::try_from(node.wall_ms()).unwrap_or(i64::MAX)
 }
 
-/// The same, and above that of whatever was stored there.
+/// The clock version, raised if necessary above the version stored under `id`.
 pub(in crate::admin) fn next_version(node: &dyn Node, id: &DataInfoId) -> i64 {
     let held = node.meta().provided(id).map(|it| it.version);
     let now = clock_version(node);

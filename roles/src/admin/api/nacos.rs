@@ -1,4 +1,5 @@
-//! What operators ask and order of Nacos clients, by the paths that other servers have for it (`nacos.md` 1.7). The clients' own port leads here.
+//! The Nacos admin endpoints that list clients and move them to other nodes. Requests for these
+//! paths on the Nacos port are handed over to this server.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -23,12 +24,12 @@ use crate::admin::params::{Params, canonical};
 use crate::admin::reply::{Problem, text};
 use crate::runtime::messages::{Departure, Leaving};
 
-/// How much more than its share a node may have, where nothing is said.
+/// The default fraction by which a node may exceed its share of clients.
 const LOADER_FACTOR: f64 = 0.1;
-/// What stands before and behind an answer in all but the oldest of these APIs.
+/// The JSON before and after the result, in all but the oldest of these APIs.
 const WRAPPED: [&str; 2] = [r#"{"code":0,"message":"success","data":"#, "}"];
 
-/// `/nacos/v2/core/loader/…`, `/nacos/v2/ns/client/…` and what they are called in version 3.
+/// `/nacos/v2/core/loader/…`, `/nacos/v2/ns/client/…` and their version 3 equivalents.
 pub(in crate::admin) async fn show(
     node: &Rc<dyn Node>,
     asked: &Asked,
@@ -75,7 +76,7 @@ pub(in crate::admin) async fn show(
     .await
 }
 
-/// Whom a question is about.
+/// The clients that a request is about.
 enum Meant {
     All,
     One(SocketAddr),
@@ -104,7 +105,7 @@ impl Meant {
     }
 }
 
-/// The address in the name of a connection: `1700000000000_10.0.0.7_51234`.
+/// Parses the address in a connection id such as `1700000000000_10.0.0.7_51234`.
 fn client(name: &str) -> Result<SocketAddr, Problem> {
     let mut parts = name.rsplitn(3, '_');
     let address = parts.next().zip(parts.next());
@@ -153,7 +154,7 @@ async fn clients(out: &mut Out) -> Result<(), Unanswered> {
     Ok(())
 }
 
-/// One connection, or null.
+/// Writes one connection, or null.
 async fn one(out: &mut Out, address: SocketAddr) -> Result<(), Unanswered> {
     let query = |after| Query::Connections {
         address: Some(address),
@@ -213,7 +214,7 @@ fn connection(row: &ConnectionRow) -> Value {
     })
 }
 
-/// What a service is called.
+/// The Nacos name of a service.
 fn service(id: &DataInfoId) -> Value {
     let namespace = match id.instance_id() {
         DEFAULT_INSTANCE_ID => "public",
@@ -222,7 +223,8 @@ fn service(id: &DataInfoId) -> Value {
     json!({ "namespace": namespace, "group": id.group(), "serviceName": id.data_id() })
 }
 
-/// Rows tell no names of connections; what stands before the address in one counts for nothing when it is asked for.
+/// A client entry. Registration rows have no connection id, so the id's timestamp is 0; lookups
+/// ignore it.
 fn of_client(address: SocketAddr, ip: impl fmt::Display, port: u16) -> Value {
     let address = canonical(address);
     let client = format!("0_{}_{}", address.ip(), address.port());
@@ -236,7 +238,7 @@ fn publisher(view: View, row: &PublisherRow) -> Value {
         ip, port, cluster, ..
     }) = instance
     else {
-        // Somebody of another protocol, and of another form.
+        // A publisher of another protocol, whose data is not a Nacos instance.
         return service(&registration.data_info_id);
     };
     if view == View::PublishersOf {
@@ -257,7 +259,7 @@ fn subscriber(view: View, row: &RegistrationRow) -> Value {
     subscribed
 }
 
-/// How many clients each session node has, whatever they speak.
+/// The number of clients of all protocols on each session node.
 async fn members(node: &dyn Node, asked: &Asked) -> Result<Value, Problem> {
     let clients = clients_of_all(node, asked).await?;
     let known: Vec<_> = clients.iter().filter_map(|(_, count)| *count).collect();
@@ -281,7 +283,7 @@ async fn members(node: &dyn Node, asked: &Asked) -> Result<Value, Problem> {
     }))
 }
 
-/// The session nodes, this one first.
+/// The host and client count of each session node, this node first.
 async fn clients_of_all(
     node: &dyn Node,
     asked: &Asked,
@@ -300,7 +302,7 @@ pub(in crate::admin) async fn send_away(
     asked: &Asked,
     which: Move,
 ) -> Result<Response, Problem> {
-    // In the address or, as version 3 has it, in a form.
+    // Parameters are in the query string or, in version 3, in a form.
     let body = std::str::from_utf8(&asked.request.body).ok();
     let form = Params::of_query(body);
     let said = |name| asked.params.value(name).or_else(|| form.value(name));

@@ -1,4 +1,4 @@
-//! The names of services, wherever in the cluster they lie.
+//! Looks up service names across the cluster.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -11,7 +11,8 @@ use crate::admin::gather::{deadline, for_each};
 use crate::admin::node::{Node, Pending, Unanswered};
 use crate::admin::peer_query::Digest;
 
-/// Those of the whole cluster that have publishers, in the order of their names; nothing unless every node tells its own.
+/// The sorted names of all services with publishers in the tenant and group of `of`. Returns `None`
+/// unless every data node responds.
 pub(crate) async fn names(node: Rc<dyn Node>, of: DataInfoId) -> Option<Vec<String>> {
     let asked = ask_others(&*node, &Digest::Services(of.clone()));
     let mut names: BTreeSet<String> = own(&*node, &of).await.ok()?.into_iter().collect();
@@ -22,7 +23,8 @@ pub(crate) async fn names(node: Rc<dyn Node>, of: DataInfoId) -> Option<Vec<Stri
     Some(names.into_iter().collect())
 }
 
-/// What each of these names means, among all services of the cluster that have publishers; nothing unless every node says so.
+/// Resolves DNS names against all services of the cluster that have publishers. Returns `None`
+/// unless every data node responds.
 pub(crate) async fn named(node: Rc<dyn Node>, sought: Vec<Sought>) -> Option<Vec<Found>> {
     let asked = ask_others(&*node, &Digest::Named(sought.clone()));
     let mut found = own_named(&*node, &sought).await.ok()?;
@@ -34,7 +36,7 @@ pub(crate) async fn named(node: Rc<dyn Node>, sought: Vec<Sought>) -> Option<Vec
     Some(found)
 }
 
-/// Asks all other nodes that have services, at once.
+/// Sends the query to all other data nodes concurrently.
 fn ask_others(node: &dyn Node, digest: &Digest) -> Vec<Pending<Option<Vec<u8>>>> {
     let cluster = node.cluster();
     let nodes = cluster.iter().flat_map(|cluster| {
@@ -45,7 +47,7 @@ fn ask_others(node: &dyn Node, digest: &Digest) -> Vec<Pending<Option<Vec<u8>>>>
     asked.collect()
 }
 
-/// What these names mean among those that lie on this node.
+/// Resolves DNS names against the services stored on this node.
 pub(in crate::admin) async fn own_named(
     node: &dyn Node,
     sought: &[Sought],
@@ -62,7 +64,7 @@ pub(in crate::admin) async fn own_named(
     Ok(found)
 }
 
-/// Those that lie on this node.
+/// The names of this node's services with publishers in the tenant and group of `of`.
 pub(in crate::admin) async fn own(
     node: &dyn Node,
     of: &DataInfoId,

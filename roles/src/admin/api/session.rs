@@ -1,4 +1,4 @@
-//! What the session port (9603) tells about registrations and connections of this node.
+//! The handlers of the session port (9603), which show registrations and connections.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -55,7 +55,7 @@ pub(in crate::admin) async fn by_data_info_id(
     of_service(node, kinds, id, elsewhere, asked.sees_ids()).await
 }
 
-/// What each other session node has registered for a service.
+/// Fetches a service's registrations from every other session node. Fails if one does not respond.
 async fn registrations_elsewhere(
     node: &dyn Node,
     kinds: Kinds,
@@ -66,7 +66,7 @@ async fn registrations_elsewhere(
     };
     let others = cluster.nodes.iter();
     let others = others.filter(|it| it.id != cluster.node && it.roles.session);
-    // All are asked at once.
+    // Send all queries before awaiting any.
     let asked = others.map(|other| {
         let digest = Digest::Registrations(kinds, id.clone());
         (other, node.digest_of(other.id, digest))
@@ -88,7 +88,7 @@ fn silent(other: &Listed) -> Unanswered {
     }
 }
 
-/// What is registered for a service on this node, with what others have told of themselves.
+/// A service's registrations on this node, followed by those that other nodes returned.
 pub(in crate::admin) async fn of_service(
     node: &Rc<dyn Node>,
     kinds: Kinds,
@@ -121,7 +121,8 @@ pub(in crate::admin) async fn by_connection(
     registrations(node, kinds, of, Vec::new(), asked.sees_ids()).await
 }
 
-/// `{"SUB":[…],"WAT":[…],"PUB":[…]}`, without those that have none; behind the rows of this node those that others have told so.
+/// Writes `{"SUB":[…],"WAT":[…],"PUB":[…]}`, omitting empty lists. In each list, this node's rows
+/// come before those of other nodes.
 async fn registrations(
     node: &Rc<dyn Node>,
     kinds: Kinds,
@@ -178,7 +179,8 @@ async fn registrations(
     .await
 }
 
-/// Ends a list of so many rows, the first of which began it, behind the rows of other nodes; says what separates the next list.
+/// Appends the rows of other nodes to a list that has `rows` local rows, and closes it. Writes
+/// `begin` first if no local row has. Returns the separator for the next list.
 async fn close(
     rows: u64,
     others: Vec<&Value>,
@@ -209,7 +211,7 @@ pub(in crate::admin) async fn count(node: &dyn Node, asked: &Asked) -> Result<Re
     Ok(declared(asked, line))
 }
 
-/// A line of text as 5.4.2 declares it, or as what it is for those who want that.
+/// A line of text, labelled as JSON as in SOFARegistry 5.4.2 unless the client accepts only text.
 pub(in crate::admin) fn declared(asked: &Asked, line: String) -> Response {
     if wants_text(asked.headers()) {
         text(line)
@@ -240,7 +242,7 @@ pub(in crate::admin) async fn data_info_ids(node: &Rc<dyn Node>) -> Result<Respo
     .await
 }
 
-/// `/digest/checkSumDataInfoIdList`: what Java's `hashCode` makes of the set, to compare servers.
+/// `/digest/checkSumDataInfoIdList`: Java's `hashCode` of the set of ids, for comparing servers.
 pub(in crate::admin) async fn data_info_ids_checksum(node: &dyn Node) -> Result<Response, Problem> {
     let mut sum = 0_i32;
     gather::for_each(
@@ -256,9 +258,11 @@ pub(in crate::admin) async fn data_info_ids_checksum(node: &dyn Node) -> Result<
     Ok(json(&sum))
 }
 
-/// `/digest/{type}/getDataInfoIdListGroupByCount`: how many registrations each id has, most first.
+/// `/digest/{type}/getDataInfoIdListGroupByCount`: the number of registrations of each id, highest
+/// first.
 ///
-/// What is most is known when all are counted, so this one answer is in memory as a whole: one at a time, of a bounded number of ids.
+/// Sorting needs the whole response in memory, so only one such request runs at a time, and the
+/// number of ids is limited.
 pub(in crate::admin) async fn data_info_ids_by_count(
     node: &Rc<dyn Node>,
     asked: &Asked,
@@ -285,7 +289,7 @@ pub(in crate::admin) async fn data_info_ids_by_count(
     .await
 }
 
-/// How many registrations each id has.
+/// The number of registrations of each id.
 #[derive(Default)]
 struct Tally {
     counts: BTreeMap<DataInfoId, u64>,
@@ -346,7 +350,7 @@ impl Tally {
     }
 }
 
-/// `/digest/data/queryPublisher?dataInfoId=`: who publishes it, briefly.
+/// `/digest/data/queryPublisher?dataInfoId=`: a short entry for each publisher of a service.
 pub(in crate::admin) async fn publishers_of(
     node: &Rc<dyn Node>,
     asked: &Asked,
@@ -372,7 +376,7 @@ pub(in crate::admin) async fn publishers_of(
             })
             .await;
         };
-        // The shape of `OutcomeWith`.
+        // The same format as `GenericResponse`.
         out.raw("{\"success\":true,\"message\":null,\"data\":")
             .await;
         out.list(query, write).await?;
@@ -395,7 +399,7 @@ pub(in crate::admin) fn server_list(node: &dyn Node, asked: &Asked) -> Result<Re
     Ok(json(&hosts))
 }
 
-/// The question whether a node has the role of this name.
+/// Returns a predicate that tests for the role with this name.
 pub(in crate::admin) fn role_of(name: &str) -> Result<fn(&Roles) -> bool, Problem> {
     match name {
         "session" => Ok(|roles| roles.session),
@@ -423,7 +427,7 @@ pub(in crate::admin) async fn connections(node: &Rc<dyn Node>) -> Result<Respons
     .await
 }
 
-/// `/connections/details`: all that is known of all connections, or of the one with `address=ip:port`.
+/// `/connections/details`: the details of all connections, or of the one with `address=ip:port`.
 pub(in crate::admin) async fn connection_details(
     node: &Rc<dyn Node>,
     asked: &Asked,

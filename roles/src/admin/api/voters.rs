@@ -1,4 +1,4 @@
-//! Which nodes run meta: changed by name, or in the forms of 5.4.2, which knows them by their addresses.
+//! Changes the meta (Raft) membership, by node name or, as in SOFARegistry 5.4.2, by address.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +12,8 @@ use crate::admin::node::{ClusterFacts, Node};
 use crate::admin::params::{Params, json_body};
 use crate::admin::reply::{self, OutcomeWith, Problem};
 
-/// `/api/cluster/meta/add?node=` and `/api/cluster/meta/remove?node=`: a node runs meta from here on, or no more. One that is gone is named by
-/// its id.
+/// `/api/cluster/meta/add?node=` and `/api/cluster/meta/remove?node=`: starts or stops the meta
+/// role on a node. A node that has left the cluster is given by its id.
 pub(in crate::admin) async fn change(
     node: &dyn Node,
     asked: &Asked,
@@ -29,17 +29,18 @@ pub(in crate::admin) async fn change(
     Ok(told(node.change_meta(meant, runs).await))
 }
 
-/// A meta node that votes and is not there.
+/// Parses the id of a voter that is absent from the node list.
 fn gone_voter(cluster: &ClusterFacts, name: &str) -> Option<NodeId> {
     let id = NodeId(u64::from_str_radix(name, 16).ok()?);
     let health = cluster.health.as_ref();
-    // A node without meta does not know who votes.
+    // A node without the meta role does not know the voters.
     health
         .is_none_or(|it| it.voters.contains(&id))
         .then_some(id)
 }
 
-/// `/api/cluster/meta/recover`: the cluster goes on from what this node holds, after most meta nodes were lost for good.
+/// `/api/cluster/meta/recover`: restarts the cluster from this node's state after a majority of
+/// meta nodes was permanently lost.
 pub(in crate::admin) async fn begin_anew(node: &dyn Node) -> Response {
     match node.begin_anew().await {
         Ok(resumed) => reply::json(&OutcomeWith {
@@ -53,7 +54,7 @@ pub(in crate::admin) async fn begin_anew(node: &dyn Node) -> Response {
     }
 }
 
-/// `/manage/queryPeer`: where the meta nodes are.
+/// `/manage/queryPeer`: the hosts of the meta nodes.
 pub(in crate::admin) fn peers(node: &dyn Node, asked: &Asked) -> Response {
     let Some(cluster) = node.cluster() else {
         return reply::json(&[discovery::own_host(node, &node.facts(), &asked.request)]);
@@ -62,7 +63,8 @@ pub(in crate::admin) fn peers(node: &dyn Node, asked: &Asked) -> Response {
     reply::json(&metas.map(host).collect::<Vec<_>>())
 }
 
-/// `/manage/changePeer`, with `ipAddressList` in a form: exactly the nodes at these addresses run meta from here on.
+/// `/manage/changePeer` with the form field `ipAddressList`: makes exactly these nodes the meta
+/// nodes.
 pub(in crate::admin) async fn change_peers(
     node: &dyn Node,
     asked: &Asked,
@@ -101,7 +103,8 @@ pub(in crate::admin) async fn change_peers(
     Ok(reply::success())
 }
 
-/// `/manage/resetPeer`, in the same form: this node goes on alone. Others join it when they are started anew.
+/// `/manage/resetPeer` with the form field `ipAddressList`: makes this node the only meta node. The
+/// others join it when they restart.
 pub(in crate::admin) async fn reset_peers(
     node: &dyn Node,
     asked: &Asked,
@@ -116,7 +119,7 @@ pub(in crate::admin) async fn reset_peers(
     Ok(told(node.begin_anew().await.map(drop)))
 }
 
-/// `/manage/removePeer`, with `{"ip":"dataCenter"}`: the nodes at these addresses run meta no more.
+/// `/manage/removePeer` with `{"ip":"dataCenter"}`: stops the meta role on these nodes.
 pub(in crate::admin) async fn remove_peers(
     node: &dyn Node,
     asked: &Asked,
@@ -147,14 +150,14 @@ pub(in crate::admin) async fn remove_peers(
     }
     Ok(match failed {
         0 => reply::success(),
-        // To the letter.
+        // The exact text of SOFARegistry, including the typo.
         _ => reply::refused(&format!(
             "Nod remove all peer node,there are {failed} exception!"
         )),
     })
 }
 
-/// The addresses of a form; or what 5.4.2 answers where there is none.
+/// The addresses in the form, or SOFARegistry 5.4.2's response to an empty list.
 fn listed(asked: &Asked) -> Result<Result<Vec<String>, Response>, Problem> {
     let body = &asked.request.body;
     let params = if body.is_empty() {
@@ -192,7 +195,7 @@ fn told(outcome: Result<(), String>) -> Response {
     }
 }
 
-/// Its address without the port, as operators of 5.4.2 name it.
+/// A node's address without the port, which is how SOFARegistry 5.4.2 identifies it.
 fn host(listed: &Listed) -> &str {
     let links = &*listed.advertised.links;
     let host = links.rsplit_once(':').map_or(links, |(host, _)| host);

@@ -1,8 +1,11 @@
-//! Who may change something over HTTP, and under which names this node answers.
+//! Decides who may use which route, and which host names this node accepts.
 //!
-//! As long as there is no token, this host may; once there is one, everybody needs it, because behind a sidecar, a port-forward
-//! or a proxy everybody comes from this host. What a browser sends is never an operator's word without the token: a web page can
-//! have it sent, under a name of its own too, which it then lets point here.
+//! Without a configured token, requests from this host may make changes. With one, all requests
+//! need it by default, because behind a sidecar, port-forward or proxy every request comes from
+//! this host.
+//!
+//! A browser request is never trusted without a token. Any web page can trigger one, even under its
+//! own host name after pointing that name at this node (DNS rebinding).
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -22,26 +25,29 @@ use crate::admin::reply::Problem;
 use crate::admin::routes::Route;
 use crate::config::{Config, MaskedString};
 
-/// The rules for requests.
+/// The access policy of the admin server.
 #[derive(Clone)]
 pub struct Access {
-    /// The bearer token; without one only the host itself may change things.
+    /// The admin bearer token.
     pub token: Option<MaskedString>,
-    /// Whether everybody may, without a token.
+    /// Whether any program may make changes without a token.
     pub is_open: bool,
-    /// Whether who connects from this host may, without a token.
+    /// Whether programs on this host may make changes without a token.
     pub trust_loopback: bool,
-    /// Addresses of this host beside loopback. Nobody else can connect from one: the kernel drops what pretends to.
+    /// This host's addresses other than loopback. The kernel drops remote packets that claim one as
+    /// their source.
     pub own: Vec<IpAddr>,
-    /// Names of this node in requests, in lower case; addresses and `localhost` are known anyway.
+    /// The host names that requests may use, in lower case. IP addresses and `localhost` are always
+    /// accepted.
     pub host_names: Vec<String>,
     /// Whether programs other than browsers may use any host name, as `allow_unauthenticated_admin = true` promises.
     pub accepts_any_host_name: bool,
-    /// From which the secrets of access keys are reckoned.
+    /// The secret from which the secrets of access keys are derived.
     pub root: Option<Secret>,
-    /// Whether nobody sees more than clients need without a right, also while there is no key.
+    /// Whether reading anything beyond the vital routes needs credentials even while no access key
+    /// exists.
     pub demands_keys: bool,
-    /// Whether clients from elsewhere are served at the port where they find servers, though nobody proves who it is.
+    /// Whether unauthenticated remote clients may use the client API on the session port.
     pub takes_clients: bool,
 }
 
@@ -61,7 +67,7 @@ impl Default for Access {
     }
 }
 
-/// By what a request was let pass, and how far that reaches.
+/// How a request was authenticated, and the admin role that this grants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::admin) struct Right {
     by: By,
@@ -70,17 +76,17 @@ pub(in crate::admin) struct Right {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum By {
-    /// Everybody may ask this.
+    /// No credentials: the route is open to all.
     Nothing,
-    /// It has the token.
+    /// The admin token.
     Token,
-    /// It has the secret of this key.
+    /// The secret of the named access key.
     Key(Box<str>),
-    /// It has the certificate of this name.
+    /// A client certificate with this name.
     Certificate(Box<str>),
-    /// It comes from this host, which is trusted.
+    /// The request comes from this host, which is trusted.
     Loopback,
-    /// Everybody may do everything.
+    /// The admin API is open to all.
     Anybody,
 }
 
@@ -103,18 +109,18 @@ impl fmt::Display for Right {
     }
 }
 
-/// What somebody shows to be let in.
+/// The result of checking a request's credentials.
 enum Proof {
     Right(Right),
     Wrong,
     Nothing,
 }
 
-/// The role of those whose certificates let them give orders.
+/// The certificate role that grants full admin access.
 const OPERATOR: &str = "operator";
 
 impl Access {
-    /// The rules that an operator configured.
+    /// The policy that `config` describes.
     pub fn of(config: &Config) -> Self {
         let admin = &config.admin;
         let listened = [config.session.http, config.meta.http, config.data.http];
@@ -133,7 +139,7 @@ impl Access {
         }
     }
 
-    /// Lets a client pass to where it is judged by its key, or says why it may not come.
+    /// Checks that a client may reach the client API, which then checks its access key.
     pub(in crate::admin) fn check_client(
         &self,
         head: &RequestHead,
@@ -153,7 +159,7 @@ impl Access {
         }
     }
 
-    /// Lets a request pass or says what it lacks.
+    /// Authorizes a request for `route`.
     pub(in crate::admin) fn check(
         &self,
         route: &Route,
@@ -162,11 +168,12 @@ impl Access {
         operators: &MetaState,
     ) -> Result<Right, Problem> {
         let proof = self.proof(head, operators);
-        // Clients, probes and scrapers come by whatever name leads here, and what they learn is no secret.
+        // Vital routes accept any host name: clients, probes and scrapers use arbitrary names, and
+        // the responses are not secret.
         if !matches!(proof, Proof::Right(_)) && route.urgency != Urgency::Vital {
             self.check_host(head)?;
         }
-        // Where clients need a key to see a list, nobody reads it here without one.
+        // If clients need a key to read a list, reading it here needs credentials too.
         let needs_key = self.demands_keys || Key::is_any(operators);
         let free = if needs_key {
             Power::Nothing
@@ -184,7 +191,8 @@ impl Access {
 
     fn proof(&self, head: &RequestHead, operators: &MetaState) -> Proof {
         let by_certificate = || {
-            // A browser shows it by itself, whatever page has it ask.
+            // Ignore a browser's certificate: it is sent automatically, whichever page triggers the
+            // request.
             let shown = head.extensions.get::<Arc<Shown>>();
             let shown = shown.filter(|_| !is_of_a_browser(&head.headers))?;
             let power = match &*shown.role {
@@ -205,7 +213,7 @@ impl Access {
             .map_or(Proof::Wrong, Proof::Right)
     }
 
-    /// What the key may do that is shown as `name:secret`.
+    /// Checks an access key given as `name:secret`.
     fn key(&self, given: &str, operators: &MetaState) -> Option<Right> {
         let (name, secret) = given.split_once(':')?;
         let key = Key::find(operators, name)?;
@@ -239,7 +247,7 @@ impl Access {
         Err(self.lacking(is_of_this_host))
     }
 
-    /// A proxy on this host is not the one who asks.
+    /// Whether the request originates on this host. One that a local proxy forwarded does not.
     fn is_of_this_host(&self, headers: &HeaderMap, peer: SocketAddr) -> bool {
         let is_forwarded = [FORWARDED, FORWARDED_FOR, REAL_IP]
             .iter()
@@ -265,7 +273,8 @@ impl Access {
         }
     }
 
-    /// A page that lets its own name point to this node is recognised by that name. Who names no host is no browser.
+    /// Rejects unknown host names, which defeats DNS rebinding. A request without a host name
+    /// passes, because browsers always send one.
     fn check_host(&self, head: &RequestHead) -> Result<(), Problem> {
         if self.accepts_any_host_name && !is_of_a_browser(&head.headers) {
             return Ok(());
@@ -299,7 +308,7 @@ impl Access {
     }
 }
 
-/// For somebody whose key or certificate is right and does not reach so far.
+/// The error for a valid key or certificate whose role is insufficient.
 pub(in crate::admin) fn lacking(needs: Power) -> Problem {
     let why = match needs {
         Power::Nothing | Power::Read => {
@@ -334,7 +343,7 @@ pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 
-/// Whether a browser made the request, be it for a page or for a person: each of them says so in one of these ways.
+/// Whether a browser sent the request. Every browser sets at least one of these headers.
 pub(crate) fn is_of_a_browser(headers: &HeaderMap) -> bool {
     let is_mozilla = |agent: &HeaderValue| agent.as_bytes().starts_with(b"Mozilla/");
     headers.contains_key(ORIGIN)
@@ -357,7 +366,7 @@ mod tests {
     const NEAR: &str = "127.0.0.1:5000";
     const TOKEN: (&str, &str) = ("authorization", "Bearer s3cret");
 
-    /// The status with which a request is turned away.
+    /// The status with which a request is rejected, if it is.
     fn asked(
         access: &Access,
         path: &str,
@@ -570,7 +579,7 @@ mod tests {
         assert_eq!(check(&denied, NEAR, &[name]), Some(421));
     }
 
-    /// Every route there is, asked by everybody there can be: whoever adds one finds it here.
+    /// Checks every route against every kind of caller, so a new route is covered automatically.
     #[test]
     fn with_keys_every_route_is_open_to_whoever_has_its_power_and_to_nobody_else() {
         let root = Secret::new(b"what only the nodes know").expect("long enough");

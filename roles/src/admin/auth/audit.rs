@@ -1,7 +1,7 @@
-//! What operators did, and what somebody wanted to do and was not allowed: a line each in the log.
+//! The audit log: one line for each admin change and each denied request.
 //!
-//! Values that are stored are not shown; they may be secrets. Strangers can cause refusals, so of each kind only so many lines are
-//! written.
+//! Stored values are masked, because they may be secrets. Unauthenticated clients can cause
+//! denials, so those lines are rate-limited by reason.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -17,21 +17,22 @@ use crate::admin::Role;
 use crate::admin::params::Params;
 use crate::admin::reply::{Came, Problem};
 
-/// Lines about one kind of refusal ...
+/// The number of lines per denial reason in each `REFUSAL_LOG_PERIOD`.
 const REFUSALS_TOLD: u32 = 30;
-/// ... in so much time.
+/// The period of the rate limit on denial lines.
 const REFUSALS_TOLD_IN: Duration = Duration::from_secs(60);
-/// Longest text of parameters in a line.
+/// The maximum length of the parameters in one line.
 const ASKED_BYTES_MAX: usize = 1 << 10;
 
-/// The lines about requests that were not let pass.
+/// Logs rejected requests.
 #[derive(Default)]
 pub(in crate::admin) struct Audit {
     refusals: RefCell<BTreeMap<&'static str, Seldom>>,
 }
 
 impl Audit {
-    /// Tells that a request was turned away at the door, if it wanted to change something or came under a false name.
+    /// Logs a rejected request: as a warning if its credentials or host name were the cause,
+    /// otherwise at debug level.
     pub(in crate::admin) fn refused(
         &self,
         role: Role,
@@ -58,18 +59,18 @@ impl Audit {
     }
 }
 
-/// What an operator changed here, or tried to.
+/// The record of an attempted admin change, which the console shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Changed {
     pub(crate) at_ms: u64,
     pub(crate) path: String,
     pub(crate) asked: String,
     pub(crate) by: String,
-    /// Why it was not done, if it was not.
+    /// The reason, if the change was refused.
     pub(crate) refused: Option<String>,
 }
 
-/// An operator's change on its way.
+/// An admin change in progress, which is logged when it finishes or is dropped.
 pub(in crate::admin) struct Entry {
     role: Role,
     right: Right,
@@ -79,7 +80,7 @@ pub(in crate::admin) struct Entry {
     is_told: bool,
 }
 
-/// Whoever asked has left, or was cut, before it was known what came of it.
+/// Logs a change whose client disconnected before the outcome was known.
 impl Drop for Entry {
     fn drop(&mut self) {
         if !self.is_told {
@@ -109,7 +110,7 @@ impl Entry {
         }
     }
 
-    /// Tells what it came to, at this time.
+    /// Logs the outcome and returns its record.
     pub(in crate::admin) fn tell(
         mut self,
         outcome: &Result<Response, Problem>,
@@ -154,7 +155,7 @@ impl Entry {
     }
 }
 
-/// The parameters of a request as an operator would recognise them.
+/// The query and body parameters of a request, formatted for the log.
 fn what_is_asked(request: &Request, params: &Params) -> String {
     let texts = [of_pairs(params), of_body(&request.body)];
     let texts = texts.into_iter().filter(|text| !text.is_empty());
@@ -167,7 +168,7 @@ fn of_body(body: &[u8]) -> String {
         return value.to_string();
     }
     match std::str::from_utf8(body) {
-        // What a broken object holds cannot be told apart, so none of it is shown.
+        // Malformed JSON cannot be masked, so none of it is shown.
         Ok(form) if !form.trim_start().starts_with(['{', '[']) => {
             of_pairs(&Params::of_query(Some(form)))
         }
@@ -175,7 +176,7 @@ fn of_body(body: &[u8]) -> String {
     }
 }
 
-/// The field of a request that holds what is stored.
+/// The request field that holds a stored value.
 const STORED: &str = "data";
 
 /// Hides stored values at any depth: a backup nests them in a list. The parser bounds the depth.
@@ -197,7 +198,7 @@ fn of_pairs(params: &Params) -> String {
         if name == STORED {
             format!("{name}=***")
         } else {
-            // Nobody writes lines of their own into the log.
+            // Escaping prevents forged log lines.
             format!("{}={}", name.escape_debug(), value.escape_debug())
         }
     });

@@ -1,11 +1,13 @@
-//! Signing in with a browser, which cannot show a secret with a link: it gets a ticket in a cookie, which stands for the secret.
+//! Sign-in tickets for the console. A browser cannot send a bearer token when it follows a link, so
+//! it gets a cookie that stands in for the secret.
 //!
 //! ```text
-//! secret in a form ──► right? ──► ticket: whose, until when, and a proof of both that only nodes can make
-//! request with it  ──► as if the secret had been shown: what it may is decided where it always is
+//! valid secret in a form ──► ticket: key name, expiry, and a proof that only nodes can compute
+//! request with a ticket  ──► authorized as if it carried the secret
 //! ```
 //!
-//! So a ticket holds on all nodes of a cluster, ends with the secret that it stands for, and tells nobody what that is.
+//! A ticket is valid on all nodes of a cluster, becomes invalid when its secret changes, and does
+//! not reveal the secret.
 
 use std::time::Duration;
 
@@ -21,24 +23,25 @@ use rollcall_io::http::RequestHead;
 use super::access::{Access, bearer};
 use crate::config::MaskedString;
 
-/// Of the cookie. Browsers send it to this host alone, whatever its ports.
+/// The cookie's name. Browsers send the cookie only to this host, but to all of its ports.
 const NAME: &str = "rollcall";
-/// Where it counts, which is also where browsers send it.
+/// The path prefix under which a ticket is sent and accepted.
 const PATH: &str = "/console";
-/// A working day.
+/// A ticket's lifetime: one working day.
 const HOLDS: Duration = Duration::from_secs(12 * 60 * 60);
-/// What a proof is reckoned for.
+/// The key derivation label of ticket proofs.
 const PURPOSE: &str = "rollcall console";
-/// Whose ticket it is that stands for `[admin] token`: no key has this name.
+/// The key name in a ticket for `[admin] token`. No access key has this name.
 const OF_TOKEN: &str = "";
 
-/// Makes tickets, and knows them again.
+/// Issues and verifies tickets.
 pub(in crate::admin) struct Tickets {
     root: Secret,
 }
 
 impl Tickets {
-    /// Where nodes have no secret in common, each knows its own tickets only, until it ends.
+    /// Without a cluster secret, a random one is used, and tickets are valid only on this node
+    /// until it exits.
     pub(in crate::admin) fn new(access: &Access) -> Self {
         let drawn = || {
             let text = random_bytes::<32>().map(|byte| format!("{byte:02x}"));
@@ -49,7 +52,7 @@ impl Tickets {
         }
     }
 
-    /// The cookie for whoever has shown this; nothing if it is no secret of ours.
+    /// The cookie for a credential, or `None` if that is neither the token nor an access key.
     pub(in crate::admin) fn issue(
         &self,
         shown: &str,
@@ -74,12 +77,13 @@ impl Tickets {
         HeaderValue::from_str(&text).ok()
     }
 
-    /// The cookie that takes a ticket away.
+    /// The cookie that deletes a ticket.
     pub(in crate::admin) fn end() -> HeaderValue {
         HeaderValue::from_static("rollcall=; Path=/console; Max-Age=0; HttpOnly; SameSite=Strict")
     }
 
-    /// The request with the secret that its ticket stands for; nothing if it has none that holds, or shows a secret itself.
+    /// Returns the request with its ticket's secret added as a bearer token. Returns `None` if it
+    /// has no valid ticket or already has a bearer token.
     pub(in crate::admin) fn redeem(
         &self,
         head: &RequestHead,
@@ -115,14 +119,14 @@ impl Tickets {
     }
 }
 
-/// What whoever has the key of this name shows.
+/// The `name:secret` credential of an access key.
 fn secret(name: &str, access: &Access, operators: &MetaState) -> Option<MaskedString> {
     let key = Key::find(operators, name)?;
     let secret = key.secret(access.root.as_ref()?, name);
     Some(MaskedString::new(format!("{name}:{secret}")))
 }
 
-/// The same request, as if it showed this.
+/// A copy of the request with the given bearer token.
 pub(in crate::admin) fn with_bearer(head: &RequestHead, shown: &str) -> Option<RequestHead> {
     let mut head = head.clone();
     let shown = HeaderValue::from_str(&format!("Bearer {shown}")).ok()?;
@@ -141,8 +145,9 @@ fn tickets(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     pairs.filter_map(|pair| pair.trim().strip_prefix(NAME)?.strip_prefix('='))
 }
 
-/// Whether a request may have been made by a page of this node: what is only read tells another page nothing, but a form of another port of this
-/// host comes with our cookie, too, for both are one site.
+/// Whether the request is a read or comes from a page of this origin. Other origins cannot see the
+/// response to a read. A form from another port of this host is same-site and carries the cookie,
+/// so its origin must be checked.
 pub(in crate::admin) fn is_of_our_page(head: &RequestHead) -> bool {
     if [Method::GET, Method::HEAD].contains(&head.method) {
         return true;

@@ -1,22 +1,22 @@
-//! Whoever tries secrets has to wait, each time longer: one that people have chosen is found by trying, if trying is quick.
+//! Exponential backoff for failed authentication, which slows down guessing of weak secrets.
 //!
-//! Only another secret is another try. A job that shows an outdated one every minute guesses nothing, and keeps nobody out who comes from its
-//! address.
+//! Only a different secret counts as a new attempt. A job that keeps sending an outdated secret
+//! therefore does not lock out others at its address.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-/// Whoever mistypes does not notice.
+/// The number of wrong secrets that cause no delay, to allow for typing errors.
 const FREE: usize = 5;
 const LONGEST_WAIT: Duration = Duration::from_secs(60);
-/// So long after the last wrong one all are forgotten.
+/// An address's failures expire this long after the last one.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(10 * 60);
-/// Beyond it whoever guessed longest ago is forgotten.
+/// Above this limit, the address with the oldest failure is dropped.
 const ADDRESSES_MAX: usize = 1024;
 
-/// Wrong secrets, by the address that they came from.
+/// Failed authentication attempts by source address.
 #[derive(Debug, Default)]
 pub(in crate::admin) struct Guesses {
     of: BTreeMap<IpAddr, Guessed>,
@@ -25,15 +25,15 @@ pub(in crate::admin) struct Guesses {
 
 #[derive(Clone, Debug)]
 struct Guessed {
-    /// The first of them, hashed.
+    /// The hashes of the first `FREE_ATTEMPTS` wrong secrets.
     known: Vec<u64>,
-    /// How many came after those.
+    /// The number of further attempts.
     more: u32,
     last: Instant,
 }
 
 impl Guessed {
-    /// A second after the first that is too many, then twice as long each time.
+    /// One second after the first attempt over the limit, doubling with each further one.
     fn wait(&self) -> Duration {
         let doubled = self.more.checked_sub(1).map(|more| 1 << more.min(6));
         Duration::from_secs(doubled.unwrap_or_default()).min(LONGEST_WAIT)
@@ -41,14 +41,14 @@ impl Guessed {
 }
 
 impl Guesses {
-    /// How long nothing is looked at that this address shows, right or wrong.
+    /// How much longer all credentials from this address, right or wrong, are rejected unchecked.
     pub(in crate::admin) fn wait(&self, from: IpAddr, now: Instant) -> Option<Duration> {
         let guessed = self.of.get(&from.to_canonical())?;
         let left = guessed.wait().checked_sub(now - guessed.last)?;
         (!left.is_zero()).then_some(left)
     }
 
-    /// It has shown a wrong one.
+    /// Records a wrong secret.
     pub(in crate::admin) fn was_wrong(&mut self, from: IpAddr, shown: &str, now: Instant) {
         let from = from.to_canonical();
         let is_recent = |guessed: &Guessed| now - guessed.last < FORGOTTEN_AFTER;

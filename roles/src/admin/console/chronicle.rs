@@ -1,6 +1,7 @@
-//! What a node has seen lately: how busy it was, what became of its cluster, what operators changed here.
+//! A node's recent history for the console: load samples, cluster events and admin changes.
 //!
-//! It is in memory and begins with the process. The log has it for longer; this is for whoever looks after something has happened.
+//! It is kept in memory and starts empty with the process. It serves a quick look after an
+//! incident; the log holds more.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -17,7 +18,7 @@ use crate::admin::auth::audit::Changed;
 use crate::admin::gather::stats;
 use crate::admin::node::{ClusterFacts, Node, Phase, label};
 
-/// All of it; the oldest goes first.
+/// The recent history. Each queue is bounded and drops its oldest entry first.
 #[derive(Default)]
 pub(crate) struct Chronicle {
     pub(in crate::admin) samples: VecDeque<Sample>,
@@ -46,7 +47,7 @@ impl Sample {
     }
 }
 
-/// Something that happened to the cluster, as far as this node knows it.
+/// A change in the cluster, as this node observed it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::admin) struct Event {
     pub(in crate::admin) at_ms: u64,
@@ -68,7 +69,7 @@ impl Chronicle {
         self.samples.push_back(sample);
     }
 
-    /// Compares what is so with what was so the last time.
+    /// Records the differences from the previous observation as events.
     fn look(&mut self, at_ms: u64, seen: Seen) {
         let before = self.seen.replace(seen);
         let (Some(before), Some(seen)) = (before, &self.seen) else {
@@ -83,7 +84,7 @@ impl Chronicle {
     }
 }
 
-/// Goes on with it for as long as the node lives.
+/// Samples the node periodically. Never returns.
 pub(crate) async fn keep(chronicle: Rc<RefCell<Chronicle>>, node: Rc<dyn Node>) {
     loop {
         let facts = node.facts();
@@ -97,14 +98,14 @@ pub(crate) async fn keep(chronicle: Rc<RefCell<Chronicle>>, node: Rc<dyn Node>) 
     }
 }
 
-/// The counters of all cores together.
+/// Sums the counters of all cores.
 pub(in crate::admin) fn sum(cores: &[Stats]) -> Stats {
     let mut total = Stats::default();
     cores.iter().for_each(|stats| total.add(stats));
     total
 }
 
-/// What events are made of.
+/// The state whose changes become events.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Seen {
     nodes: BTreeMap<NodeId, String>,
@@ -136,7 +137,7 @@ impl Seen {
         }
     }
 
-    /// What happened until then, a sentence each.
+    /// Describes each difference between this state and `later` in one sentence.
     fn until(&self, later: &Self) -> Vec<String> {
         let mut happened = Vec::new();
         let name = |id: &NodeId| {
@@ -149,7 +150,7 @@ impl Seen {
         happened.extend(gone.map(|id| format!("Node {} left", name(id))));
         let drained = later.leaving.difference(&self.leaving);
         happened.extend(drained.map(|id| format!("Node {} is draining", name(id))));
-        // That nobody leads is among the troubles.
+        // A missing leader is reported as a degraded reason instead.
         if let Some(leader) = later.leader.filter(|_| later.leader != self.leader) {
             happened.push(format!("Node {} is the Raft leader", name(&leader)));
         }

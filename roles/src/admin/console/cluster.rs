@@ -1,4 +1,4 @@
-//! The nodes of a cluster, where its slots are, and who leads, as one node knows it.
+//! The cluster section of the overview: nodes, slots and Raft state, as this node sees them.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use rollcall_core::query::Counts;
 use super::{Visit, figures, plot};
 use crate::admin::node::{ClusterFacts, Node, SlotFacts, label};
 
-/// A node, and what it serves if it told.
+/// A node with its counts, if it responded.
 pub(in crate::admin) type Counted<'a> = (&'a Listed, Option<Counts>);
 
-/// Asks all nodes at once what they serve.
+/// Queries the counts of all nodes concurrently.
 pub(in crate::admin) async fn counted<'a>(
     node: &dyn Node,
     cluster: &'a ClusterFacts,
@@ -28,7 +28,8 @@ pub(in crate::admin) async fn counted<'a>(
     counted
 }
 
-/// What is wrong with it, beside what this node says of itself: the same that `rollcall status` tells.
+/// The cluster's faults, in addition to this node's own degraded reasons. They match those of
+/// `rollcall status`.
 pub(in crate::admin) fn faults(cluster: &ClusterFacts, nodes: &[Counted<'_>]) -> Vec<String> {
     let voters = cluster.health.iter().flat_map(|health| &health.voters);
     let gone = voters.filter(|id| cluster.nodes.iter().all(|it| it.id != **id));
@@ -39,7 +40,8 @@ pub(in crate::admin) fn faults(cluster: &ClusterFacts, nodes: &[Counted<'_>]) ->
             id.0
         )
     });
-    // A node without meta has no links to others of its kind: it knows less, which is no fault.
+    // Nodes without the meta role are not all linked to each other, so a missing response is no
+    // fault there.
     let silent = nodes
         .iter()
         .filter(|(_, counts)| counts.is_none() && cluster.health.is_some());

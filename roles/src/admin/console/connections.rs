@@ -1,4 +1,5 @@
-//! Who is connected, found by address, application, zone and protocol; operators take some off from here.
+//! The connections page: searches clients by address, application, zone and protocol, with links to
+//! disable them.
 
 use std::net::SocketAddr;
 
@@ -12,7 +13,7 @@ use crate::admin::peer_query::{Survey, Text, Wanted};
 use crate::admin::survey::connections::here;
 use crate::admin::survey::{First, everywhere};
 
-/// What clients speak, and how that is called.
+/// The client protocols and their display names.
 const PROTOCOLS: [(&str, &str); 3] = [("bolt1", "Bolt 1"), ("bolt2", "Bolt 2"), ("nacos", "Nacos")];
 
 /// `/console/connections?address=&app=&zone=&protocol=&after=`.
@@ -105,7 +106,7 @@ fn row(visit: &Visit<'_>, address: SocketAddr, row: &ConnectionRow, node: Option
         @if let Some(node) = node { td { (node) } }
         @if visit.visitor.operates { td {
             @let deed = if is_off { Deed::TakeOn } else { Deed::TakeOff };
-            // Where a whole address is off, it comes on again as that.
+            // An address that was disabled as a whole must be enabled as a whole.
             @let is_whole = operators.clients_off().any(|off| off.client.ip == address.ip());
             @let app = if is_whole { "" } else { app };
             a href=(link(deed.path(), &[("ips", &address.ip().to_string()), ("app", app)])) {

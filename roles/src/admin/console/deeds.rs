@@ -1,4 +1,5 @@
-//! What operators do here. Each asks first, on a page of its own, and then goes the way that all operators' changes go.
+//! The console's admin actions. Each has a confirmation page, and then uses the same handler as the
+//! admin API.
 
 use std::net::IpAddr;
 
@@ -55,7 +56,7 @@ impl Deed {
         }
     }
 
-    /// Whether clients lose something by it.
+    /// Whether the action disrupts clients.
     fn is_grave(self) -> bool {
         matches!(self, Self::TakeOff | Self::StopPushing)
     }
@@ -65,7 +66,7 @@ impl Deed {
     }
 }
 
-/// Asks whether it is meant.
+/// Renders the confirmation page.
 pub(in crate::admin) async fn ask(visit: &Visit<'_>, deed: Deed) -> Result<Markup, Problem> {
     let given = |name| visit.value(name).unwrap_or_default();
     let (ips, app) = (given("ips"), given("app"));
@@ -99,7 +100,7 @@ pub(in crate::admin) async fn ask(visit: &Visit<'_>, deed: Deed) -> Result<Marku
     })
 }
 
-/// How many connections it would meet.
+/// Counts the connections that the action would affect.
 async fn connected(visit: &Visit<'_>, ip: IpAddr, app: &str) -> u64 {
     let wanted = Wanted::at(ip, app);
     let survey = Survey::Connections(wanted.clone());
@@ -108,7 +109,7 @@ async fn connected(visit: &Visit<'_>, ip: IpAddr, app: &str) -> u64 {
     counts.fold(0, u64::saturating_add)
 }
 
-/// What a browser is shown of an operator's change.
+/// Converts the outcome of an admin change into a redirect or an error page.
 pub(crate) fn done(outcome: Result<Response, Problem>) -> Response {
     let response = match outcome {
         Ok(response) => response,

@@ -1,6 +1,6 @@
-//! Numbers and times as people read them.
+//! Formats numbers, sizes and durations for display.
 
-/// With a comma between thousands.
+/// An integer with thousands separators.
 pub(crate) fn count(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
@@ -13,7 +13,7 @@ pub(crate) fn count(number: u64) -> String {
     text
 }
 
-/// How often something happens in a second.
+/// A rate per second.
 pub(crate) fn rate(number: f64) -> String {
     match number {
         0.0 => "0".to_owned(),
@@ -22,7 +22,7 @@ pub(crate) fn rate(number: f64) -> String {
     }
 }
 
-/// Bytes in the largest unit that leaves one digit before the point.
+/// A size in the largest unit in which it is at least 1.
 pub(crate) fn bytes(number: u64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
     let (mut left, mut unit) = (number as f64, 0);
@@ -36,7 +36,7 @@ pub(crate) fn bytes(number: u64) -> String {
     }
 }
 
-/// A length of time, in its largest unit.
+/// A duration, rounded down to its largest unit.
 pub(crate) fn span(ms: u64) -> String {
     const UNITS: [(u64, &str); 4] = [(86_400, "d"), (3_600, "h"), (60, "min"), (1, "s")];
     let seconds = ms / 1000;
@@ -46,7 +46,7 @@ pub(crate) fn span(ms: u64) -> String {
     })
 }
 
-/// How long ago something was; clocks of others may be ahead.
+/// The time since `then_ms`, which may be in the future if it comes from another node's clock.
 pub(crate) fn ago(now_ms: u64, then_ms: u64) -> String {
     match now_ms.saturating_sub(then_ms) {
         0..1000 => "just now".to_owned(),
@@ -54,7 +54,7 @@ pub(crate) fn ago(now_ms: u64, then_ms: u64) -> String {
     }
 }
 
-/// A short time, in its largest unit.
+/// A latency, rounded down to its largest unit.
 pub(crate) fn latency(nanos: u64) -> String {
     match nanos {
         0..1_000_000 => format!("{} µs", nanos / 1_000),

@@ -1,4 +1,5 @@
-// Fetches the page anew while somebody looks at it, and puts in what changed. On the page of a service it writes down who came and who went.
+// Refreshes the live part of a visible page. On a service's page, it also logs the publishers and
+// subscribers that appear or disappear.
 'use strict';
 
 const live = document.getElementById('live');
@@ -16,7 +17,7 @@ function parties(root) {
   return found;
 }
 
-// A list that is too long to be shown whole tells nothing of who came or went.
+// The lists that are shown in full. A truncated list cannot show which entries changed.
 function whole(root) {
   return new Set(Array.from(root.querySelectorAll('[data-whole]'), (list) => list.dataset.whole));
 }
@@ -58,7 +59,7 @@ function compare(next) {
   }
 }
 
-// Nobody loses what is about to be copied, or the place where the keyboard is.
+// Whether a refresh would destroy the text selection or the keyboard focus.
 function busy() {
   const selection = document.getSelection();
   const selects = selection && !selection.isCollapsed && live.contains(selection.anchorNode);

@@ -1,4 +1,4 @@
-//! What operators have set, and what they changed here lately.
+//! The admin page: the current operator settings and the recent changes made through this node.
 
 use maud::{Markup, html};
 use rollcall_core::auth::{Key, Power};
@@ -11,7 +11,7 @@ use rollcall_core::model::names::DataInfoId;
 use super::{Visit, figures, link, parts};
 use crate::admin::endpoint::Deed;
 
-/// Characters of a value that are shown.
+/// The number of characters shown of a stored value.
 const VALUE_SHOWN: usize = 2_000;
 
 /// `/console/operators`.
@@ -147,7 +147,7 @@ fn centers(visit: &Visit<'_>, operators: &MetaState) -> Markup {
     pane("Remote data centers", Some(centers.len()), &content)
 }
 
-/// Whether a value has a place of its own on this page.
+/// Whether another section of the page shows this value.
 fn is_shown_elsewhere(id: &DataInfoId) -> bool {
     let mut switches = Switch::ALL.into_iter();
     Key::is_stored_as(id)

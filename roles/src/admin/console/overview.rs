@@ -1,4 +1,5 @@
-//! Whether all is well and why not, who is in the cluster, and how busy this node is. Only counters are read for it, however many services there are.
+//! The overview page: health, cluster nodes and this node's load. It reads only counters, so its
+//! cost is independent of the number of services.
 
 use maud::{Markup, html};
 use rollcall_core::query::Counts;
@@ -10,10 +11,11 @@ use super::{Visit, figures, parts, plot};
 use crate::admin::gather::stats;
 use crate::admin::node::{ClusterFacts, Facts, Phase};
 
-/// How long something took, by the counters.
+/// Selects the latency histogram of one stage.
 pub(crate) type Took = fn(&Stats) -> &Histogram;
 
-/// What happens to a change, one after the other, and how long it took until then from the stage before.
+/// The stages from a change to its acknowledged push, each timed from the previous one, and their
+/// total.
 pub(crate) const STAGES: [(&str, Took); 5] = [
     ("notification", |stats| &stats.push_change_to_notice),
     ("encoding", |stats| &stats.push_notice_to_body),
@@ -30,7 +32,7 @@ pub(in crate::admin) async fn page(visit: &Visit<'_>) -> Markup {
         Some(cluster) => cluster::counted(visit.node, cluster).await,
         None => Vec::new(),
     };
-    // A node that starts has none yet.
+    // A starting node has no counters yet.
     let stats = stats(visit.node).await.ok();
     let stats = stats.map(|cores| sum(&cores));
     let now = stats
@@ -50,7 +52,7 @@ pub(in crate::admin) async fn page(visit: &Visit<'_>) -> Markup {
     }
 }
 
-/// The sentence that is read first.
+/// The health banner at the top of the page.
 fn health(
     visit: &Visit<'_>,
     facts: &Facts,
@@ -97,7 +99,7 @@ fn warnings(warnings: &[String]) -> Markup {
     } } }
 }
 
-/// How many there are of everything: of the cluster, as far as its nodes told.
+/// The totals of the cluster, summed over the nodes that responded.
 fn tiles(stats: &Stats, nodes: &[cluster::Counted<'_>]) -> Markup {
     let here = Counts {
         connections: stats.connections,
@@ -125,7 +127,7 @@ fn tiles(stats: &Stats, nodes: &[cluster::Counted<'_>]) -> Markup {
     } } } }
 }
 
-/// How long changes take to be known by subscribers.
+/// The table of push latencies.
 fn latency(stats: &Stats) -> Markup {
     let stages = STAGES.map(|(name, stage)| (name, stage(stats)));
     let stages = stages.into_iter().filter(|(_, times)| times.count() > 0);

@@ -1,4 +1,4 @@
-//! What several pages have.
+//! Page fragments that several pages share.
 
 use maud::{Markup, html};
 use rollcall_core::model::names::{DataInfoId, Name};
@@ -6,12 +6,12 @@ use rollcall_core::model::names::{DataInfoId, Name};
 use super::{Visit, figures};
 use crate::admin::params::data_info_id;
 
-/// What is fetched anew every so many seconds while somebody looks.
+/// Content that the script refreshes every `every_seconds` while the page is visible.
 pub(in crate::admin) fn live(every_seconds: u32, content: Markup) -> Markup {
     html! { div #live data-every=(every_seconds) { (content) } }
 }
 
-/// What came and went while the page is open; its script writes it.
+/// The list of changes since the page was opened, which the script fills in.
 pub(in crate::admin) fn diary() -> Markup {
     html! { section #diary hidden {
         h2 { "Changes since you opened this page" }
@@ -20,7 +20,7 @@ pub(in crate::admin) fn diary() -> Markup {
     } }
 }
 
-/// The name of a service, of which the last part is read first, and which can break anywhere between parts.
+/// A service name with its last segment emphasized, and line breaks allowed after each dot.
 pub(in crate::admin) fn name(data_id: &str) -> Markup {
     let package = data_id.split(':').next().unwrap_or_default();
     let (package, own) = data_id.split_at(package.rfind('.').map_or(0, |dot| dot + 1));
@@ -30,7 +30,7 @@ pub(in crate::admin) fn name(data_id: &str) -> Markup {
     }
 }
 
-/// Group and tenant, where they are not the usual ones.
+/// Badges for the group and tenant, unless they are the defaults.
 pub(in crate::admin) fn belongs(id: &DataInfoId) -> Markup {
     let usual = DataInfoId::new("", "", "");
     html! { span.belongs {
@@ -39,13 +39,13 @@ pub(in crate::admin) fn belongs(id: &DataInfoId) -> Markup {
     } }
 }
 
-/// An id from a text that one was written as.
+/// Parses the text form of a service id.
 pub(in crate::admin) fn id_of(text: &str) -> DataInfoId {
-    // What is not of that form is a name.
+    // Text in any other form is a plain service name.
     data_info_id("id", text).unwrap_or_else(|_| DataInfoId::new(text, "", ""))
 }
 
-/// Who did not answer: nothing is left out in silence.
+/// A notice naming the nodes that did not respond, so that incomplete results are recognizable.
 pub(in crate::admin) fn silent(nodes: &[Name]) -> Markup {
     html! { @if !nodes.is_empty() {
         p.notice { "Incomplete results: " (match nodes {
@@ -55,7 +55,7 @@ pub(in crate::admin) fn silent(nodes: &[Name]) -> Markup {
     } }
 }
 
-/// To the first page, and to the next.
+/// Links to the first and the next page.
 pub(in crate::admin) fn pages(is_begun: bool, first: String, next: Option<String>) -> Markup {
     html! { @if is_begun || next.is_some() { nav.pages aria-label="Pagination" {
         @if is_begun { a href=(first) { "First page" } }
@@ -63,7 +63,7 @@ pub(in crate::admin) fn pages(is_begun: bool, first: String, next: Option<String
     } } }
 }
 
-/// How whoever may change nothing would come to.
+/// Explains to a read-only user how to get permission for changes.
 pub(in crate::admin) fn lacks_right(visit: &Visit<'_>) -> Markup {
     let visitor = &visit.visitor;
     html! { p.soft {
@@ -76,7 +76,7 @@ pub(in crate::admin) fn lacks_right(visit: &Visit<'_>) -> Markup {
     } }
 }
 
-/// After a change.
+/// The confirmation shown after a change.
 pub(in crate::admin) fn done(met: u64) -> Markup {
     html! { p.notice.well role="status" {
         "Done." @if met > 0 { " " (figures::count(met)) @if met == 1 { " client affected." } @else { " clients affected." } }

@@ -1,4 +1,4 @@
-//! Small drawings whose colours the page decides.
+//! Small SVG charts, coloured by the style sheet.
 
 use std::time::Duration;
 
@@ -7,15 +7,15 @@ use maud::{Markup, html};
 use super::chronicle::{Chronicle, Sample};
 use super::figures;
 
-/// The size of a drawing in its own units; the page stretches it.
+/// The size of a chart in SVG units; the page scales it.
 const WIDTH: f64 = 240.0;
 const HEIGHT: f64 = 48.0;
-/// A line of fewer values than this does not go from side to side.
+/// A line with fewer values does not span the full width.
 const FEW: usize = 13;
-/// A rate is taken over so much time at least, or it would jump.
+/// The minimum window for the current rate, which would otherwise fluctuate.
 const RATE_OVER: Duration = Duration::from_secs(4);
 
-/// How busy the node was in the last minutes, and is.
+/// Charts of the node's load over the last minutes, with the current values.
 pub(in crate::admin) fn lately(chronicle: &Chronicle, now: Option<&Sample>) -> Markup {
     let samples: Vec<Sample> = chronicle.samples.iter().copied().collect();
     let pairs = samples.iter().zip(samples.iter().skip(1));
@@ -72,7 +72,8 @@ fn line(name: &str, unit: &str, values: &[f64], now: Option<String>) -> Markup {
     } }
 }
 
-/// From nothing to the most of all times, with a mark for half of them; by powers of ten, because stages differ by those.
+/// A bar up to the 99th percentile with a mark at the median. The scale is logarithmic, because
+/// stages differ by orders of magnitude.
 pub(in crate::admin) fn bar(half: Option<u64>, most: Option<u64>, longest: u64) -> Markup {
     let shortest = 500_f64.ln();
     let place =
@@ -85,7 +86,7 @@ pub(in crate::admin) fn bar(half: Option<u64>, most: Option<u64>, longest: u64) 
     } }
 }
 
-/// A part of a whole.
+/// A bar that shows `part` as a fraction of `whole`.
 pub(in crate::admin) fn share(part: usize, whole: usize) -> Markup {
     let part = part as f64 / whole.max(1) as f64 * 100.0;
     html! { svg.share viewBox="0 0 100 2" preserveAspectRatio="none" role="img" aria-label={ (format!("{part:.0}")) " % balanced and in sync" } {

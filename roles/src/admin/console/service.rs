@@ -1,4 +1,5 @@
-//! One service as it is at this moment: its list, who publishes and who subscribes. What comes and goes while the page is open is told by its script.
+//! The page of one service, with its publishers and subscribers. The script logs those that appear
+//! or disappear while the page is open.
 
 use maud::{Markup, html};
 use rollcall_core::limits;
@@ -46,7 +47,7 @@ pub(in crate::admin) async fn page(visit: &Visit<'_>) -> Result<Markup, Problem>
     })
 }
 
-/// Who decides about it, and who has copies, in a cluster.
+/// The names of the service's owner and replicas. Returns `None` on a standalone node.
 fn keepers(visit: &Visit<'_>, id: &DataInfoId) -> Option<String> {
     let (cluster, (_, row)) = (visit.node.cluster()?, visit.node.slot_of(id)?);
     let name = |holder| {
@@ -57,12 +58,12 @@ fn keepers(visit: &Visit<'_>, id: &DataInfoId) -> Option<String> {
     Some(names.join(", "))
 }
 
-/// Publishers, or subscribers, as a table: what its first two columns are, and what stands there.
+/// The layout of the publisher or subscriber table: its title and first two columns.
 struct Side {
     title: &'static str,
     columns: [&'static str; 2],
     cells: fn(&Party) -> [Markup; 2],
-    /// What is said of one that comes or goes.
+    /// The name of a row in the change log.
     name: fn(&Party) -> String,
 }
 

@@ -1,4 +1,5 @@
-//! Services, found by a part of their name: who has many looks through them by pages, and each page is one walk that clients do not notice.
+//! The services page: a paginated search by part of the name. Each page takes one incremental scan,
+//! which does not delay clients.
 
 use maud::{Markup, html};
 use rollcall_core::model::version::DatumVersion;
@@ -63,7 +64,7 @@ fn row(visit: &Visit<'_>, id: &str, listed: Listed) -> Markup {
     } }
 }
 
-/// When a version was given.
+/// How long ago a version was issued.
 pub(in crate::admin) fn changed(visit: &Visit<'_>, version: i64) -> Markup {
     let number = DatumVersion::new(u64::try_from(version).unwrap_or_default());
     html! { @match number.given_ms() {

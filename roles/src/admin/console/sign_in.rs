@@ -1,10 +1,11 @@
-//! Where a secret is shown once, so that the browser need not know it.
+//! The sign-in page, which exchanges a secret for a ticket so that the browser does not store the
+//! secret.
 
 use maud::{Markup, html};
 
 use super::Visit;
 
-/// `/console/sign-in`; `why` says what was wrong with the last try.
+/// `/console/sign-in`. `why` is the error of the previous attempt.
 pub(in crate::admin) fn page(visit: &Visit<'_>, why: Option<&str>) -> Markup {
     html! { section.ask {
         h1 { "Sign in" }
@@ -12,7 +13,7 @@ pub(in crate::admin) fn page(visit: &Visit<'_>, why: Option<&str>) -> Markup {
         @if visit.visitor.can_sign_in {
             form method="post" action="/console/sign-in" {
                 @if let Some(next) = visit.value("next") { input type="hidden" name="next" value=(next); }
-                // Managers of passwords keep a secret by it.
+                // Password managers need a user name to store the secret under.
                 input type="text" name="user" value="operator" autocomplete="username" hidden;
                 label { span { "Secret" }
                     input type="password" name="secret" required autofocus autocomplete="current-password" aria-describedby="which";

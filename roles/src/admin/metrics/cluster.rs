@@ -1,4 +1,4 @@
-//! The cluster as this node knows it, for a node that is one of several.
+//! The cluster, slot and Raft metrics of a cluster member.
 
 use rollcall_core::model::names::NodeId;
 
@@ -6,7 +6,7 @@ use super::{Exposition, seconds};
 use crate::admin::{ClusterFacts, SlotFacts};
 use crate::meta::raft::{Health, Times};
 
-/// Appends what is known of it.
+/// Appends the cluster metrics.
 pub(super) fn tell(text: &mut Exposition, cluster: &ClusterFacts) {
     if let Some(slots) = &cluster.slots {
         tell_slots(text, slots, cluster.node);

@@ -1,10 +1,10 @@
-//! The links to other nodes, for a node that is one of several.
+//! The peer link metrics of a cluster member.
 
 use rollcall_io::links::{Direction, Register};
 
 use super::Exposition;
 
-/// Appends what is known of them.
+/// Appends the link metrics.
 pub(super) fn tell(text: &mut Exposition, register: &Register) {
     let links = register.links();
     text.family("links", "Open peer links, outbound and inbound.", "gauge");

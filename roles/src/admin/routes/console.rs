@@ -1,4 +1,5 @@
-//! The paths of the console, the same on all ports. What is changed there goes to the handlers that everybody's changes go to.
+//! The console's routes, which are the same on all ports. Its changes use the handlers of the admin
+//! API.
 
 use hyper::Method;
 use rollcall_core::meta::Switch;
@@ -12,7 +13,7 @@ const fn page(path: &'static str, page: Page) -> Route {
     get(path, Makes::Anything, Endpoint::Console(page))
 }
 
-/// What everybody sees, however busy the port is: without it nobody could sign in.
+/// A page that needs no credentials and is served under overload, because signing in depends on it.
 const fn open(path: &'static str, page: Page) -> Route {
     vital(path, Makes::Anything, Endpoint::Console(page))
 }
@@ -27,7 +28,7 @@ const fn form(path: &'static str, endpoint: Endpoint) -> Route {
     }
 }
 
-/// Asks first; the same path does it when it is said again, as a form.
+/// The routes of an action: GET shows the confirmation page, and POST performs it.
 const fn deed(deed: Deed, what: Change) -> [Route; 2] {
     let mut done = change(Method::POST, deed.path(), what);
     done.makes = Makes::Anything;

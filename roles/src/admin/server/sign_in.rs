@@ -18,13 +18,13 @@ use crate::admin::{Role, routes};
 const WRONG: &str = "invalid token or access key";
 
 impl Admin {
-    /// A request as it would be with the secret that its ticket stands for, if it has one.
+    /// The request with its ticket's secret as a bearer token, if it has a valid ticket.
     pub(super) fn signed_in(&self, head: &RequestHead) -> Option<RequestHead> {
         self.tickets
             .redeem(head, &self.access, &self.node.meta(), self.node.wall_ms())
     }
 
-    /// Somebody looks at the console: what pages need to know.
+    /// Collects the inputs for rendering a console page.
     pub(super) fn visit<'a>(&'a self, asked: &'a Asked) -> Visit<'a> {
         let visitor = Visitor {
             is_signed_in: self.signed_in(&asked.request.head).is_some(),
@@ -76,7 +76,7 @@ impl Admin {
         Ok(response)
     }
 
-    /// Whether somebody with this secret is shown more than where to sign in: a key may be only for publishing.
+    /// Checks that the secret allows viewing the console. An access key may allow only publishing.
     fn may_look(&self, role: Role, asked: &Asked, shown: &str) -> Result<(), Problem> {
         let (head, peer) = (&asked.request.head, asked.request.peer);
         let wrong = Problem::Unauthorized { why: WRONG };

@@ -10,7 +10,7 @@ use rollcall_core::query::{Answer, BusyRow, Query};
 use crate::admin::gather;
 use crate::admin::node::{Node, Unanswered};
 
-/// What the owners on this node say.
+/// The busiest services that this node owns.
 pub(crate) async fn here(node: &dyn Node, named: &str) -> Result<Vec<BusyRow>, Unanswered> {
     let mut all = Vec::new();
     for core in gather::cores(node) {
@@ -23,7 +23,8 @@ pub(crate) async fn here(node: &dyn Node, named: &str) -> Result<Vec<BusyRow>, U
     Ok(most(all))
 }
 
-/// How many clients of this node subscribe to each of these. Their home cores know to which parts, and the sockets' cores how many that are.
+/// The number of this node's clients that subscribe to each service. The home cores know a
+/// service's topics, and the connection cores know each topic's subscribers.
 pub(crate) async fn followed_here(
     node: &dyn Node,
     of: &[DataInfoId],
@@ -51,7 +52,8 @@ pub(crate) async fn followed_here(
     Ok(followed.into_iter().collect())
 }
 
-/// Those of all that changed most. One that moved from an owner to another lately was changed by both.
+/// Merges rows and keeps the busiest. A service that recently changed owner has a row from each,
+/// and their rates are added.
 pub(crate) fn most(rows: impl IntoIterator<Item = BusyRow>) -> Vec<BusyRow> {
     let mut all = BTreeMap::<DataInfoId, BusyRow>::new();
     for row in rows {

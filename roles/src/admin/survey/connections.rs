@@ -11,16 +11,16 @@ use crate::admin::node::{Node, Unanswered};
 use crate::admin::params::canonical;
 use crate::admin::peer_query::{Text, Wanted};
 
-/// Those of one node.
+/// The matching connections of one node.
 #[derive(Serialize, Deserialize)]
 pub(in crate::admin) struct Connected {
-    /// How many are meant.
+    /// The total number of matches.
     pub(in crate::admin) count: u64,
     pub(in crate::admin) first: First<SocketAddr, ConnectionRow>,
 }
 
 impl Wanted {
-    /// All of an address, or those of one application there.
+    /// Selects all connections from `ip`, or those of `app` if it is not empty.
     pub(in crate::admin) fn at(ip: IpAddr, app: &str) -> Self {
         Self {
             address: ip.to_string(),
@@ -50,7 +50,7 @@ impl Wanted {
     }
 }
 
-/// Those of this node.
+/// Searches this node's connections.
 pub(in crate::admin) async fn here(
     node: &dyn Node,
     wanted: &Wanted,

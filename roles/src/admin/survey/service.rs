@@ -11,30 +11,31 @@ use crate::admin::gather::{deadline, find_datum, for_each};
 use crate::admin::node::{Node, Unanswered};
 use crate::admin::params::canonical;
 
-/// Strings of one publisher that are shown.
+/// The number of strings shown per publisher.
 const STRINGS_SHOWN: usize = 4;
-/// Characters of a string that are shown.
+/// The number of characters shown per string.
 const STRING_SHOWN: usize = 300;
 
-/// A service as one node has it.
+/// One node's view of a service.
 #[derive(Default, Serialize, Deserialize)]
 pub(in crate::admin) struct Kept {
     pub(in crate::admin) version: i64,
     pub(in crate::admin) publishers: u64,
-    /// The first of them.
+    /// The first publishers, up to the display limit.
     pub(in crate::admin) listed: Vec<Party>,
     pub(in crate::admin) subscribers: u64,
     pub(in crate::admin) consumers: Vec<Party>,
 }
 
-/// Who publishes, or subscribes. By what id is told to nobody here: who knows it can take the registration back.
+/// A publisher or subscriber. The registration id is omitted, because it is enough to cancel the
+/// registration.
 #[derive(Serialize, Deserialize)]
 pub(in crate::admin) struct Party {
     pub(in crate::admin) address: SocketAddr,
     pub(in crate::admin) app: Option<Name>,
     pub(in crate::admin) zone: Option<Name>,
     pub(in crate::admin) since_ms: i64,
-    /// What it publishes, or how far it looks.
+    /// The published strings, or the subscription's scope.
     pub(in crate::admin) says: Vec<String>,
     pub(in crate::admin) unsaid: usize,
 }
@@ -60,7 +61,7 @@ impl Party {
     }
 }
 
-/// What this node keeps of it, and who asks for it here.
+/// The service's publishers stored on this node, and its subscribers connected here.
 pub(in crate::admin) async fn here(node: &dyn Node, id: &DataInfoId) -> Result<Kept, Unanswered> {
     let (until, mut kept) = (deadline(node), Kept::default());
     let of = || Selection::DataInfoId(id.clone());

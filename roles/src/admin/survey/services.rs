@@ -9,7 +9,7 @@ use crate::admin::gather::{deadline, for_each};
 use crate::admin::node::{Node, Unanswered};
 use crate::admin::peer_query::Search;
 
-/// A service in the list.
+/// A row of the service list.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::admin) struct Listed {
     pub(in crate::admin) publishers: u64,
@@ -18,7 +18,8 @@ pub(in crate::admin) struct Listed {
 }
 
 impl Listed {
-    /// Copies of a service are on several nodes, and the newest counts; each subscriber is on one.
+    /// Merges another node's row. The newest replica gives the publisher count, and subscribers are
+    /// summed, because each is on one node.
     pub(in crate::admin) fn add(&mut self, other: Self) {
         if other.version > self.version {
             (self.version, self.publishers) = (other.version, other.publishers);
@@ -29,7 +30,7 @@ impl Listed {
 
 pub(in crate::admin) type Rows = First<String, Listed>;
 
-/// Those that this node keeps, or whose subscribers are here.
+/// The matching services that this node stores or has subscribers for.
 pub(in crate::admin) async fn here(node: &dyn Node, search: &Search) -> Result<Rows, Unanswered> {
     let (until, mut rows) = (deadline(node), Rows::new());
     let mut add = |id: &DataInfoId, listed: Listed| {
@@ -50,7 +51,7 @@ pub(in crate::admin) async fn here(node: &dyn Node, search: &Search) -> Result<R
             version: datum.version,
             clients: 0,
         };
-        // One without publishers and subscribers is remembered only for its version.
+        // A datum without publishers is kept only for its version.
         if datum.publishers > 0 {
             add(&datum.data_info_id, listed);
         }

@@ -1,4 +1,4 @@
-//! Clients off and on again.
+//! Disabling and enabling clients.
 
 use super::*;
 

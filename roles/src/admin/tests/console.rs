@@ -1,4 +1,4 @@
-//! What browsers are shown, and what they may do.
+//! The console's pages, sign-in and actions.
 
 use rollcall_core::auth::{Key, Power};
 use rollcall_core::cluster::link::Secret;
@@ -44,7 +44,7 @@ fn with_token(node: &Rc<FakeNode>) -> Rc<Admin> {
     Admin::new(Rc::new(Rc::clone(node)), access)
 }
 
-/// The cookie that a browser has after it has shown this.
+/// Signs in and returns the cookie.
 fn sign_in(admin: &Rc<Admin>, secret: &str) -> Option<String> {
     let form = format!("secret={secret}&next=%2Fconsole%2Fservices%3Fnamed%3Da");
     let seen = browser(admin, "").post("/console/sign-in", &form);
@@ -210,7 +210,7 @@ fn a_browser_changes_nothing_before_somebody_has_signed_in() {
         assert!(page.body.contains(told), "{told}: {}", page.body);
     }
 
-    // The cookie is of this host; so is a page of another port.
+    // A page on another port of this host also sends the cookie.
     let elsewhere = browser(&admin, &cookie).with("origin", "http://127.0.0.1:8080");
     let on = elsewhere.post("/console/clients/on", "ips=10.0.0.7&app=pay");
     assert_eq!(on.status, StatusCode::FORBIDDEN);

@@ -1,4 +1,4 @@
-//! The diagnosis of the data port.
+//! The diagnostic endpoints of the data port.
 
 use rollcall_core::limits;
 use rollcall_core::query::PublisherRow;
@@ -119,7 +119,7 @@ fn hosts_of_a_role_are_listed_by_data_center() {
     assert_eq!(hosts("data"), "{\"DefaultDataCenter\":[]}");
 }
 
-/// A node whose only core has this many publishers of each of these connections.
+/// A one-core node with `each` publishers on each of `connections` connections.
 fn publishing(connections: usize, each: usize, text: &str) -> FakeNode {
     let row = |connection: usize, number: usize| {
         let regist_id = format!("pub-{connection}-{number}");
@@ -137,7 +137,7 @@ fn publishing(connections: usize, each: usize, text: &str) -> FakeNode {
     }])
 }
 
-/// The connections from the first to this one, as 5.4.2 names them.
+/// A request body that names the first `connections` connections.
 fn first(connections: usize) -> String {
     let pairs =
         (0..connections).map(|at| (format!("10.0.0.1:{}", 1_000 + at), json!("10.0.0.2:1")));

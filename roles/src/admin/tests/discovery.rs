@@ -1,4 +1,4 @@
-//! Where clients are told to connect.
+//! Server discovery.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -153,7 +153,8 @@ fn a_draining_node_does_not_list_itself() {
     assert_eq!(port.get("/api/servers/query").body, "10.0.0.2:9700");
 }
 
-/// What a client is told that comes from `peer` to `local` while Bolt listens at `bolt`.
+/// The discovery response for a client that connects from `peer` to `local` while Bolt listens on
+/// `bolt`.
 fn told(bolt: &str, advertise: Option<(&str, Option<u16>)>, peer: &str, local: &str) -> String {
     let node = golden();
     node.facts.borrow_mut().bolt = at(bolt);
@@ -268,7 +269,8 @@ fn nobody_is_told_an_address_that_cannot_be_reached() {
     );
 }
 
-/// The same where an interface has these addresses, and under the name that the client used.
+/// The discovery response on an interface with these addresses, for a request with this `Host`
+/// header.
 fn told_on(interface: &[&str], host: &'static str, bolt: &str, local: &str) -> String {
     let node = golden();
     node.facts.borrow_mut().bolt = at(bolt);

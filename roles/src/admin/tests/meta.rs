@@ -1,4 +1,4 @@
-//! Nodes, switches, values and lists of the meta port.
+//! The nodes, switches, values and lists of the meta port.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! What operators ask of Nacos clients, and have them do.
+//! The Nacos admin endpoints.
 
 use rollcall_core::query::Introduction;
 
@@ -6,7 +6,7 @@ use super::*;
 
 const NAME: &str = "1700000000000_10.0.0.7_51234";
 
-/// Two clients of Nacos and one other.
+/// A node with two Nacos clients and one Bolt client.
 fn node() -> Rc<FakeNode> {
     let of_nacos = |address: &str, name: &str| {
         let mut row = fake::connection(address);

@@ -1,4 +1,4 @@
-//! What every path has in common: errors, methods, types, access.
+//! Behavior common to all routes: errors, methods, content types and access control.
 
 use rollcall_core::auth::{Key, Power};
 

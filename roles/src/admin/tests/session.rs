@@ -1,10 +1,11 @@
-//! The diagnosis of the session port.
+//! The diagnostic endpoints of the session port.
 
 use rollcall_core::limits;
 
 use super::*;
 
-/// The shape of the capture, with the values of the fake; `object` alone says more than the original's null.
+/// The captured format with the fake node's values. Only `object` differs: SOFARegistry returns
+/// null there.
 fn captured(data_id: &str, regist_id: &str, version: i64, serializer: Value) -> Value {
     json!({
         "dataInfoId": format!("{data_id}#@#DEFAULT_INSTANCE_ID#@#DEFAULT_GROUP"), "dataId": data_id, "clientId": null,

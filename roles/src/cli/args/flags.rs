@@ -8,7 +8,7 @@ use clap::Args;
 
 use crate::config::FlagValue;
 
-/// Flags that set a key, and the one that names the file.
+/// The flags that set configuration keys, and `--config`.
 #[derive(Args, Clone, Debug, Default)]
 pub struct Flags {
     /// Configuration file in TOML
@@ -119,7 +119,7 @@ pub struct Flags {
 }
 
 impl Flags {
-    /// That file, and nothing else that is set.
+    /// Flags that name only a configuration file.
     pub fn of_file(config: Option<PathBuf>) -> Self {
         Self {
             config,

@@ -1,4 +1,5 @@
-//! What a survey of a journal tells, for people: a table of segments, one of cores, and every damaged stretch on a line.
+//! Formats a journal report: a table of segments, a table of cores, and one line per damaged
+//! region.
 
 use std::fmt;
 
@@ -114,7 +115,7 @@ fn row(core: String, shards: &[Shard], ceiling: String) -> [String; 7] {
     ]
 }
 
-/// Numbers stand below one another, and so does whatever the last column says.
+/// Writes a table with right-aligned numbers and a left-aligned last column.
 fn table<const N: usize>(
     f: &mut fmt::Formatter<'_>,
     head: [&str; N],

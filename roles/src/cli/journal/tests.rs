@@ -1,4 +1,4 @@
-//! Surveys of real directories.
+//! Tests of `rollcall journal` on real directories.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -13,7 +13,7 @@ use super::*;
 
 const KEY: u64 = 77;
 
-/// A data directory with the journal of an era.
+/// A data directory with one journal generation.
 struct Directory {
     place: TempDir,
     era: u64,
@@ -62,7 +62,8 @@ impl Directory {
         self.write(&path, &manifest(segments).encode());
     }
 
-    /// Writes a segment with the publishers of these numbers, then others gone, then, in a batch of its own, a ceiling.
+    /// Writes a segment that adds the publishers `put`, removes the publishers `removed`, and ends
+    /// with a version limit in a separate batch.
     fn fill(
         &self,
         core: u16,
@@ -117,13 +118,13 @@ fn manifest(segments: &[u64]) -> Manifest {
     }
 }
 
-/// Two publishers each.
+/// The service of a publisher. Each service has two.
 fn service(number: u64) -> DataInfoId {
     DataInfoId::new(&format!("com.example.Service{}", number / 2), "", "SOFA")
 }
 
 fn publisher(number: u64) -> Publisher {
-    // No two are alike.
+    // Give each publisher different data.
     let letter = |place| b'a' + ((number + 1) * (place + 7) % 26) as u8;
     let text: String = (0_u64..200)
         .map(|place| char::from(letter(place)))
@@ -144,7 +145,8 @@ fn publisher(number: u64) -> Publisher {
     }
 }
 
-/// A journal of two cores: the first has two segments and a stray one, the second one of several blocks.
+/// A journal of two cores: the first has two segments and an orphaned one, and the second has one
+/// segment of several blocks.
 fn usual() -> Directory {
     let directory = Directory::new(3, 2);
     directory.fill(0, 4, 0..10, 0..4);
@@ -171,7 +173,7 @@ fn a_sound_journal_is_told_in_numbers() {
     let [first, second] = &survey.shards[..] else {
         panic!("{survey:?}");
     };
-    // Of six services two have lost both publishers.
+    // Two of the six services have lost both publishers.
     assert_eq!((first.publishers, first.services), (8, 4));
     assert_eq!((second.publishers, second.services), (400, 200));
     assert_eq!(first.ceiling, Some(DatumVersion::new(5_006)));

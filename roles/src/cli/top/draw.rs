@@ -1,4 +1,5 @@
-//! Draws a view on a terminal of any size: what does not fit is left out from below, and names lose their beginning.
+//! Draws a view on a terminal of any size. Rows that do not fit are cut at the bottom, and long
+//! names at the start.
 
 use ratatui::Frame;
 use ratatui::Terminal;
@@ -11,23 +12,23 @@ use ratatui::widgets::{Cell, Paragraph, Row, Table, Wrap};
 use super::view::{Order, View};
 use crate::runtime::admin_client::printable;
 
-/// From so many lines on there is room between the parts.
+/// From this height on, blank lines separate the sections.
 const ROOMY_LINES: u16 = 34;
-/// Of what is on the left of the first part.
+/// The width of the counts, left of the latencies.
 const COUNTS_COLUMNS: u16 = 45;
-/// Columns of one core with its bar.
+/// The width of one core's label and bar.
 const CORE_COLUMNS: usize = 24;
 const BAR_COLUMNS: usize = 10;
-/// Lines for all cores.
+/// The maximum number of lines for the cores' bars.
 const CORE_LINES_MAX: usize = 3;
-/// How full something is, in one column.
+/// The glyphs that show a core's load in one column.
 const LEVELS: [&str; 8] = ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"];
-/// More than any terminal has columns.
+/// Longer text is cut, because no terminal is wider.
 const DRAWN_CHARS_MAX: usize = 2_000;
-/// Where nobody says how wide it may be.
+/// The width of text output.
 const TEXT_COLUMNS: u16 = 120;
 
-/// As text, as long as it must be.
+/// Renders the whole view as text.
 pub(super) fn text(view: &View) -> String {
     let rows = view.services.len() + view.nodes.len() + view.faults.len();
     let lines = u16::try_from(rows + 40).unwrap_or(u16::MAX);
@@ -46,7 +47,7 @@ pub(super) fn text(view: &View) -> String {
     format!("{}\n", text.trim_end())
 }
 
-/// All of it.
+/// Draws the view.
 pub(super) fn draw(frame: &mut Frame<'_>, view: &View) {
     let area = frame.area();
     let gap = u16::from(area.height >= ROOMY_LINES);
@@ -55,7 +56,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, view: &View) {
     let faults = view.faults.len().clamp(1, 2 + 2 * usize::from(gap));
     let nodes = match view.nodes.len() {
         0 => 0,
-        // Services have the larger part.
+        // Leave most of the height to the services.
         count => (count + 1).min(usize::from(area.height / 4)),
     };
     let lines = |count: usize| Constraint::Length(u16::try_from(count).unwrap_or(u16::MAX));
@@ -155,7 +156,7 @@ fn draw_latency(frame: &mut Frame<'_>, view: &View, area: Rect) {
     frame.render_widget(table, area);
 }
 
-/// A bar each, or a column each where there are too many for that.
+/// A bar for each core, or one column each if there are too many.
 fn cores(cores: &[f64], width: usize) -> Vec<Line<'static>> {
     let in_line = (width / CORE_COLUMNS).max(1);
     if cores.len() > in_line * CORE_LINES_MAX {
@@ -260,7 +261,7 @@ fn draw_services(frame: &mut Frame<'_>, view: &View, area: Rect) {
     }
 }
 
-/// Texts first, then numbers.
+/// A row whose first `texts` cells are text, and the rest numbers.
 fn in_columns<const COLUMNS: usize>(cells: &[String; COLUMNS], texts: usize) -> Row<'static> {
     Row::new(cells.iter().enumerate().map(|(column, cell)| {
         if column < texts {
@@ -305,7 +306,7 @@ fn clipped(text: &str) -> String {
     printable(&start)
 }
 
-/// Services of one company begin alike.
+/// Shortens a name at its start, because an organization's services share a prefix.
 fn end_of(name: &str, columns: usize) -> String {
     let length = name.chars().count();
     if length <= columns {

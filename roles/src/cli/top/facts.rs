@@ -1,4 +1,5 @@
-//! What a node is asked for one look at it: who is there, how busy a node is, which services change most.
+//! Fetches one sample for `rollcall top`: the cluster status, a node's load and the busiest
+//! services.
 
 use crate::admin::{Busiest, Load};
 use crate::cli::admin_commands::escaped;
@@ -7,11 +8,11 @@ use crate::runtime::admin_client::Door;
 
 use super::view::Wish;
 
-/// All of it, as it was at one moment.
+/// The data of one refresh.
 #[derive(Debug)]
 pub(super) struct Facts {
     pub(super) status: Status,
-    /// Whose load it is: an id, or nothing for the node that was asked.
+    /// The id of the node whose load this is, or `None` for the queried node.
     pub(super) node: Option<String>,
     pub(super) load: Load,
     pub(super) busiest: Busiest,
@@ -30,7 +31,8 @@ impl Facts {
         })
     }
 
-    /// The id of the node behind this one, or behind the one that was asked; the first behind the last.
+    /// The id of the node after `node`, which defaults to the queried node. Wraps around at the
+    /// end.
     pub(super) fn node_after(&self, node: Option<&str>) -> Option<String> {
         let nodes = &self.status.nodes;
         let shown = node.or(self.status.node.as_deref())?;

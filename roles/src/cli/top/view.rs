@@ -1,4 +1,5 @@
-//! What two looks at a node show: all that is drawn, as texts and in order, and nothing of how it is drawn.
+//! Computes the texts that `rollcall top` shows from two samples, independently of how they are
+//! drawn.
 
 use rollcall_core::model::names::DataInfoId;
 use rollcall_core::query::contains;
@@ -11,19 +12,19 @@ use crate::cli::status::{Node, Status, StatusError};
 
 use super::facts::Facts;
 
-/// What whoever looks wants to see.
+/// The options that the user sets with keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Wish {
-    /// How busy which node is, by its id; the one that is asked if nothing is said.
+    /// The id of the node whose load is shown, or `None` for the queried node.
     pub(super) node: Option<String>,
-    /// Only services with this in their names.
+    /// Shows only services whose names contain this text.
     pub(super) named: String,
-    /// That is being written.
+    /// Whether the user is typing that text.
     pub(super) is_typing: bool,
     pub(super) order: Order,
 }
 
-/// By what services are sorted.
+/// The sort order of services.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Order {
     #[default]
@@ -34,7 +35,7 @@ pub(super) enum Order {
 }
 
 impl Order {
-    /// What comes after all of them is the first.
+    /// The next order, wrapping around at the end.
     pub(super) fn next(self) -> Self {
         match self {
             Self::Changes => Self::Publishers,
@@ -46,7 +47,7 @@ impl Order {
 
     fn sort(self, services: &mut [&Busy]) {
         match self {
-            // So they came.
+            // The node returns them in this order.
             Self::Changes => {}
             Self::Publishers => services.sort_by_key(|it| std::cmp::Reverse(it.publishers)),
             Self::Subscribers => services.sort_by_key(|it| std::cmp::Reverse(it.subscribers)),
@@ -55,28 +56,28 @@ impl Order {
     }
 }
 
-/// A picture before it is drawn.
+/// The content of one screen.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct View {
-    /// Which node this is of.
+    /// The name of the displayed node.
     pub(super) title: String,
     pub(super) about: String,
-    /// What is wrong.
+    /// The reasons why the cluster is degraded.
     pub(super) faults: Vec<String>,
-    /// What there is on the node, how many, and how often something happens to it.
+    /// The node's counters: label, value and rate.
     pub(super) counts: Vec<[String; 3]>,
-    /// What its memory is for, the largest first.
+    /// The memory use by purpose, largest first.
     pub(super) memory: String,
-    /// Of what time latencies are.
+    /// The period that the latencies cover.
     pub(super) lately: String,
-    /// Until when what part of all changes had come how far.
+    /// The push latencies: stage, median and 99th percentile.
     pub(super) latency: Vec<[String; 3]>,
-    /// Which part of the time each core worked.
+    /// The utilization of each core, from 0 to 1.
     pub(super) cores: Vec<f64>,
     pub(super) nodes: Vec<NodeRow>,
     pub(super) order: Order,
     pub(super) services: Vec<[String; 5]>,
-    /// What can be done; nothing where nobody can.
+    /// The key help; empty in text output.
     pub(super) keys: String,
 }
 
@@ -84,14 +85,14 @@ pub(super) struct View {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct NodeRow {
     pub(super) cells: [String; 7],
-    /// The load is its.
+    /// Whether this is the node whose load is shown.
     pub(super) is_shown: bool,
     pub(super) is_silent: bool,
 }
 
 impl View {
-    /// What happened from one look to the next, and what is so then. Without one before, or where that was of another node or of an earlier life of
-    /// it, all since the start of the node counts.
+    /// The view of `now`, with rates since `before`. If `before` is missing, or from another node
+    /// or an earlier incarnation, rates cover the time since the node started.
     pub(super) fn of(
         before: Option<&Facts>,
         now: &Facts,
@@ -135,7 +136,7 @@ impl View {
 struct Between {
     then: Stats,
     now: Stats,
-    /// Milliseconds of CPU that each core had had by the first.
+    /// The CPU time of each core at the earlier moment.
     cpu_ms: Vec<u64>,
     seconds: f64,
 }
@@ -157,7 +158,7 @@ impl Between {
         }
     }
 
-    /// How often that happened in a second.
+    /// A counter's rate per second.
     fn rate(&self, counted: impl Fn(&Stats) -> u64) -> String {
         let count = counted(&self.now).saturating_sub(counted(&self.then));
         format!("{}/s", figures::rate(count as f64 / self.seconds))
@@ -298,7 +299,7 @@ fn services(now: &Facts, wish: &Wish) -> Vec<[String; 5]> {
     rows.collect()
 }
 
-/// The name of a service, with group and tenant where they are not the usual ones.
+/// A service's name, with its group and tenant unless they are the defaults.
 fn name_of(id: &str) -> String {
     let Ok(id) = data_info_id("id", id) else {
         return id.to_owned();
@@ -343,7 +344,8 @@ pub(super) mod tests {
     use super::*;
     use crate::admin::Busiest;
 
-    /// A node of two that counted so much until then, the second core alone.
+    /// A sample from a two-node cluster after `seconds` of uptime, in which only the second core
+    /// has counted anything.
     pub(in crate::cli::top) fn facts(seconds: u64, counted: u64) -> Facts {
         let counts = json!({"clients": 3, "publishers": 2, "subscribers": 1});
         let status = json!({"cluster": "prod", "node": "01", "inStep": true, "troubles": [], "leader": "02",

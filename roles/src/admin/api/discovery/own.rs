@@ -1,4 +1,5 @@
-//! Under which address a client is told this node: one at which the Bolt port listens, and which this client can parse and reach.
+//! Chooses the address of this node for a discovery response. The Bolt port must listen on it, and
+//! the client must be able to parse and reach it.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -10,24 +11,25 @@ use rollcall_io::seldom::Seldom;
 use crate::admin::node::{Facts, Node};
 use crate::config::is_host_name;
 
-/// Where a client reaches the Bolt port.
+/// The address at which a client reaches the Bolt port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Named {
-    /// A name or an address, without brackets.
+    /// A host name or IP address, without brackets.
     pub(super) host: String,
     pub(super) port: u16,
 }
 
-/// Why there is no address for a client.
+/// Why this node has no address for a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unnamed {
-    /// The Bolt port listens for this host only, and the client is elsewhere.
+    /// The Bolt port listens only on loopback, and the client is remote.
     ListensToItself,
-    /// It listens at no address of the interface on which the client came.
+    /// The Bolt port does not listen on the interface that the request arrived on.
     ListensElsewhere,
 }
 
-/// The name by which a client asks that has TLS spoken for it: by a tunnel on its own host, where it connects, too.
+/// The loopback name that the client used, if it goes through a TLS tunnel on its own host. Its
+/// Bolt connection must use the tunnel too.
 pub(super) fn tunnel(request: &Request) -> Option<String> {
     let host = request.head.headers.get(HOST)?.to_str().ok()?;
     let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
@@ -36,8 +38,14 @@ pub(super) fn tunnel(request: &Request) -> Option<String> {
     (request.is_sealed && is_its_own).then(|| name.to_owned())
 }
 
-/// Where a tunnel of the client leads here; else what an operator advertises; else an address at which the port listens and at which the client reached us, an IPv4 one first,
-/// as no Java client can parse the others; else the name by which it asked; an IPv6 address only if there is nothing else.
+/// Chooses the first of these that exists:
+///
+/// 1. The client's tunnel.
+/// 2. The advertised address.
+/// 3. An IPv4 address that the port listens on and the client can reach. Java clients cannot parse
+///    IPv6 addresses.
+/// 4. The host name in the request.
+/// 5. An IPv6 address.
 pub(super) fn named(node: &dyn Node, facts: &Facts, request: &Request) -> Result<Named, Unnamed> {
     let is_local = is_local(request);
     let is_useful = |ip: &IpAddr| {
@@ -62,7 +70,7 @@ pub(super) fn named(node: &dyn Node, facts: &Facts, request: &Request) -> Result
     let four = useful.find(|ip| ip.is_ipv4());
     let by_name = || {
         let name = name_asked(request)?;
-        // It leads to the address that was asked, and must lead to one that is listened at.
+        // The name resolves to the address of this request, so the Bolt port must listen on that.
         let leads_here = listening.contains(&request.local.ip());
         (leads_here && (is_local || name != "localhost")).then_some(name)
     };
@@ -77,10 +85,10 @@ pub(super) fn named(node: &dyn Node, facts: &Facts, request: &Request) -> Result
     Ok(Named { host, port })
 }
 
-/// The addresses at which the Bolt port can be reached by whoever reached the one that was asked.
+/// The Bolt addresses that are reachable by a client that reached the request's local address.
 fn listening(node: &dyn Node, facts: &Facts, request: &Request) -> Vec<IpAddr> {
     let bound = facts.bolt.ip();
-    // A port that is bound to one address answers at no other.
+    // A listener bound to one address accepts connections on no other.
     if !bound.is_unspecified() {
         return vec![bound.to_canonical()];
     }
@@ -95,27 +103,29 @@ fn listening(node: &dyn Node, facts: &Facts, request: &Request) -> Vec<IpAddr> {
     addresses
 }
 
-/// The name of a host by which the client asked, which leads here.
+/// The host name in the request's `Host` header, which resolves to this node.
 fn name_asked(request: &Request) -> Option<String> {
     let host = request.head.headers.get(HOST)?.to_str().ok()?;
     let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
     is_host_name(name).then(|| name.to_ascii_lowercase())
 }
 
-/// A link-local address leads somewhere only together with the interface, whose name at the client nobody here knows.
+/// A link-local address is usable only with the client's interface name, which the server does not
+/// know.
 fn needs_a_zone(ip: IpAddr) -> bool {
     matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
 }
 
-/// Whether the client is on this host: it came over loopback, or from the address that it asked.
+/// Whether the client is on this host: it connected over loopback or from the address it connected
+/// to.
 fn is_local(request: &Request) -> bool {
     request.peer.ip().is_loopback() || request.peer.ip() == request.local.ip()
 }
 
-/// So often a client that cannot reach this node is worth a line.
+/// The minimum interval between warnings of one kind.
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
-/// What operators are told of clients that cannot reach this node.
+/// Rate-limited warnings about clients that cannot reach this node.
 #[derive(Debug)]
 pub(in crate::admin) struct Warnings {
     empty: Seldom,
@@ -132,7 +142,8 @@ impl Default for Warnings {
 }
 
 impl Warnings {
-    /// Says what to set when a client is told nothing, or something that only some clients can parse. Clients never ask why.
+    /// Logs which setting to change when a client gets no address, or one that Java clients cannot
+    /// parse. Clients do not report the cause themselves.
     pub(super) fn tell(&self, facts: &Facts, request: &Request, named: &Result<Named, Unnamed>) {
         let (peer, local, listen) = (request.peer, request.local, facts.bolt);
         match named {
