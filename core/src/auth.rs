@@ -1,11 +1,13 @@
-//! Who may publish, subscribe and give orders, once operators have made keys. As long as there is none, everybody may.
+//! Access keys: who may publish, subscribe and run admin commands. While no key exists, everything
+//! is allowed.
 //!
 //! ```text
-//! what only the nodes know ──┐
-//! name and birth of a key ───┴─► its secret ──► signs what a client registers, or is its password
+//! root secret of the nodes ──────┐
+//! key name and creation time ────┴─► key secret ──► signs registrations, or is a password
 //! ```
 //!
-//! So no secret is stored or sent between nodes: what operators set says what a key may do, and every node reckons the rest.
+//! Key secrets are therefore never stored or sent between nodes. The admin settings hold each key's
+//! permissions, and every node derives the secret.
 
 mod admin_role;
 mod pattern;
@@ -31,43 +33,45 @@ pub use admin_role::Power;
 pub use pattern::Pattern;
 pub use signer::Signer;
 
-/// Who shows no key. It can have rights as any other.
+/// The key name for clients without credentials. It can have permissions like any other key.
 pub const ANONYMOUS: &str = "anonymous";
-/// The group of all keys among the stored values.
+/// The group under which keys are stored in the admin settings.
 const STORED: &str = "ACCESS_KEY";
-/// What a key is reckoned for, so that nothing else that is reckoned from the same secret equals it.
+/// The derivation label for key secrets. It separates them from other values derived from the root
+/// secret.
 const PURPOSE: &str = "rollcall access key";
-/// The same for what its registrations are known by.
+/// The derivation label for registration owners.
 const OWNER: &str = "rollcall owner of registrations";
 const TOKEN: &str = "token";
 
-/// What somebody wants to do.
+/// An action on a service that needs permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Right {
-    /// Be listed.
+    /// Register as a publisher.
     Publish,
-    /// Be told who is.
+    /// Receive the list of publishers.
     Subscribe,
 }
 
-/// What a key may do.
+/// The permissions of an access key, as stored in the admin settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Key {
-    /// What it may publish.
+    /// The services that the key may publish.
     pub publish: Vec<Pattern>,
-    /// What it may subscribe to.
+    /// The services that the key may subscribe to.
     pub subscribe: Vec<Pattern>,
-    /// What it may do on the ports of operators; builds before there was this wrote `operates` where it is the highest.
+    /// The role on the admin ports. Older builds store only `operates`, which means the highest
+    /// role.
     #[serde(default)]
     power: Option<Power>,
     #[serde(default)]
     operates: bool,
-    /// When it was made, in milliseconds since 1970: one that is made anew has another secret.
+    /// The creation time in Unix milliseconds. A recreated key therefore has a different secret.
     pub born_ms: u64,
 }
 
 impl Key {
-    /// One that is made at a time in milliseconds since 1970, and may do this.
+    /// Creates a key with these permissions and this creation time in Unix milliseconds.
     pub fn new(publish: Vec<Pattern>, subscribe: Vec<Pattern>, power: Power, born_ms: u64) -> Self {
         Self {
             publish,
@@ -78,7 +82,7 @@ impl Key {
         }
     }
 
-    /// What it may do on the ports of operators.
+    /// Returns the key's role on the admin ports.
     pub fn power(&self) -> Power {
         let of_old = || {
             if self.operates {
@@ -90,34 +94,34 @@ impl Key {
         self.power.unwrap_or_else(of_old)
     }
 
-    /// Where the key of this name is stored.
+    /// Returns the id under which the key with this name is stored.
     pub fn id(name: &str) -> DataInfoId {
         DataInfoId::new(name, "", STORED)
     }
 
-    /// Whether a stored value is one.
+    /// Returns whether a stored value's id is that of a key.
     pub fn is_stored_as(id: &DataInfoId) -> bool {
         id.group() == STORED
     }
 
-    /// What is stored there.
+    /// Returns the key as a stored JSON value.
     pub fn value(&self) -> Arc<str> {
         serde_json::to_string(self).expect("texts").into()
     }
 
-    /// The key of this name.
+    /// Returns the key with this name.
     pub fn find(operators: &MetaState, name: &str) -> Option<Self> {
         let stored = operators.provided(&Self::id(name))?;
         serde_json::from_str(stored.value.as_deref()?).ok()
     }
 
-    /// Whether there is one.
+    /// Returns whether any key exists.
     pub fn is_any(operators: &MetaState) -> bool {
         let mut stored = operators.all_provided();
         stored.any(|(id, provided)| Self::is_stored_as(id) && provided.value.is_some())
     }
 
-    /// All keys, by their names.
+    /// Returns all keys by name.
     pub fn all(operators: &MetaState) -> BTreeMap<Box<str>, Self> {
         let stored = operators.all_provided();
         let stored = stored.filter(|(id, _)| Self::is_stored_as(id));
@@ -128,7 +132,7 @@ impl Key {
         keys.collect()
     }
 
-    /// What proves that somebody has it.
+    /// Derives the key's secret.
     pub fn secret(&self, root: &Secret, name: &str) -> String {
         let birth = self.born_ms.to_le_bytes().to_vec();
         URL_SAFE_NO_PAD.encode(root.derive(PURPOSE, &[name.as_bytes().to_vec(), birth]))
@@ -142,7 +146,7 @@ impl Key {
         patterns.iter().any(|pattern| pattern.covers(service))
     }
 
-    /// Whether it is certain that this one lets do all that the other does.
+    /// Returns whether this key certainly allows everything that `other` allows.
     fn allows_all_of(&self, other: &Self) -> bool {
         let all = Pattern::from("*");
         let both = [
@@ -155,34 +159,34 @@ impl Key {
     }
 }
 
-/// What somebody may do no more.
+/// The permissions that a client lost when the keys changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
-    /// All is as it was, or more.
+    /// The client has the same permissions, or more.
     Nothing,
-    /// Some of it.
+    /// The client lost some permissions.
     Something,
-    /// Something, and it may publish nothing at all.
+    /// The client lost some permissions, and may not publish at all.
     Publishing,
 }
 
-/// All keys, ready to be asked for.
+/// All access keys, prepared for authentication and authorization.
 #[derive(Default)]
 pub struct Keys {
     root: Option<Secret>,
-    /// Nobody may do anything without one, also while there is none.
+    /// Whether a key is required even while none exists.
     are_demanded: bool,
     held: BTreeMap<Box<str>, Held>,
 }
 
 struct Held {
     key: Key,
-    /// What its secret signs is compared with this.
+    /// The MAC keyed with the key's secret, for verifying signatures.
     mac: Option<Hmac<Sha256>>,
 }
 
 impl Keys {
-    /// None yet. Without `root` none can be proved.
+    /// Creates an empty set. Without `root`, no key can be verified.
     pub fn new(root: Option<Secret>) -> Self {
         Self {
             root,
@@ -191,7 +195,7 @@ impl Keys {
         }
     }
 
-    /// The same where nobody is let in without one.
+    /// Creates an empty set that allows nothing without a key.
     pub fn demanded(root: Option<Secret>) -> Self {
         Self {
             are_demanded: true,
@@ -199,7 +203,7 @@ impl Keys {
         }
     }
 
-    /// These are the keys from here on. Gives those before.
+    /// Replaces the keys with those in the admin settings, and returns the previous keys.
     pub fn read(&mut self, operators: &MetaState) -> Self {
         let keys = Key::all(operators).into_iter();
         let root = self.root.as_ref();
@@ -216,14 +220,15 @@ impl Keys {
         }
     }
 
-    /// What stands for whoever has this key, or a certificate of this name; nothing where nodes have nothing in common that nobody else knows.
+    /// Returns the registration owner for the key or certificate with this name, or `None` if the
+    /// nodes share no secret.
     pub fn owner(&self, name: &str) -> Option<Owner> {
         let known_by = self.root.as_ref()?.derive(OWNER, &[name.into()]);
         let (first, _) = known_by.split_first_chunk()?;
         Some(Owner(u128::from_le_bytes(*first)))
     }
 
-    /// What `who` may do, with what anybody may.
+    /// Returns the permissions of a key, combined with the anonymous permissions.
     fn rights_of(&self, who: Option<&str>) -> Key {
         if self.are_none() {
             return Key {
@@ -241,7 +246,7 @@ impl Keys {
         })
     }
 
-    /// What `who` can do no more that `former` keys let it do.
+    /// Returns what a key has lost compared with the `former` keys.
     pub fn loss(&self, former: &Self, who: Option<&str>) -> Loss {
         let (now, before) = (self.rights_of(who), former.rights_of(who));
         if now.allows_all_of(&before) {
@@ -253,12 +258,12 @@ impl Keys {
         }
     }
 
-    /// Whether nobody needs one.
+    /// Returns whether access control is off.
     pub fn are_none(&self) -> bool {
         self.held.is_empty() && !self.are_demanded
     }
 
-    /// Whether `who` may do this, or anybody.
+    /// Returns whether this key, or the anonymous key, has the permission on the service.
     pub fn may(&self, who: Option<&str>, right: Right, service: &DataInfoId) -> bool {
         let has = |name| {
             let held = self.held.get(name);
@@ -267,7 +272,7 @@ impl Keys {
         self.are_none() || who.is_some_and(has) || has(ANONYMOUS)
     }
 
-    /// Whose key it is that signed what a client shows with a registration.
+    /// Verifies a registration's credentials, and returns the name of the key that signed them.
     pub fn who(&self, shown: &Credentials<'_>, now_ms: u64) -> Option<&str> {
         let signed_ms: u64 = shown.timestamp.parse().ok()?;
         let is_near = now_ms.saturating_add(limits::SIGNATURE_AHEAD_MS) >= signed_ms
@@ -280,10 +285,10 @@ impl Keys {
         self.signed(&shown.access_key, &text, &signature)
     }
 
-    /// What shows for a while that its bearer knew a password: the secret of the key whose name is given.
+    /// Issues a temporary bearer token if `password` is the secret of the named key.
     pub fn log_in(&self, name: &str, password: &str, now_ms: u64) -> Option<String> {
         let (name, held) = self.held.get_key_value(name)?;
-        // Both signed by their own: so the comparison takes the same time wherever they differ.
+        // Compare MACs keyed with each secret, so that the comparison takes constant time.
         let proof = signer(password).chain_update(name.as_bytes()).finalize();
         self.signed(name, &[name.as_bytes()], &proof.into_bytes())?;
         let ends_ms = now_ms.saturating_add(limits::TOKEN_LASTS_MS).to_string();
@@ -293,7 +298,7 @@ impl Keys {
         Some(format!("{name}:{ends_ms}:{proof}"))
     }
 
-    /// Who was given this token.
+    /// Verifies a bearer token, and returns the name of its key.
     pub fn bearer(&self, token: &str, now_ms: u64) -> Option<&str> {
         let (rest, proof) = token.rsplit_once(':')?;
         let (name, ends_ms) = rest.rsplit_once(':')?;
@@ -424,7 +429,8 @@ mod tests {
         let without = keys(&[(ANONYMOUS, &sees)]);
 
         for (from, to, who, loss) in [
-            // The first key that lets everybody do everything changes nothing, and so does the last that goes.
+            // Adding a first key that allows everything loses nothing, and neither does removing
+            // the last key.
             (&none, &open, None, Loss::Nothing),
             (&open, &none, Some("orders"), Loss::Nothing),
             (&open, &closed, None, Loss::Publishing),
@@ -446,7 +452,7 @@ mod tests {
         let good = signed("one", &secret, NOW);
         assert_eq!(keys.who(&good, NOW), Some("one"));
 
-        // Clients sign for the window of five minutes that they are in, and clocks differ.
+        // Clients sign for the current five-minute window, and clocks differ.
         for (now, is_good) in [
             (NOW + 9 * 60_000, true),
             (NOW + 10 * 60_000, false),
@@ -471,7 +477,7 @@ mod tests {
             changed(|it| it.signature = Cow::Borrowed("no base64!")),
             None
         );
-        // A key that was made anew has another secret.
+        // A recreated key has a different secret.
         let stale = other.secret(&root(), "one");
         assert_eq!(keys.who(&signed("one", &stale, NOW), NOW), None);
     }

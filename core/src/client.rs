@@ -1,12 +1,12 @@
-//! A client of session nodes, as any application is one: it publishes, subscribes, and is told who publishes.
+//! The Bolt client state machine: it publishes, subscribes and receives provider lists.
 //!
-//! Frames in, bytes out; socket, clock and randomness belong to whoever drives it. What is registered outlives a connection: the next server is
-//! told all of it anew.
+//! It takes frames and produces bytes; the driver owns the socket, clock and randomness.
+//! Registrations outlive a connection, and are all resent to the next server.
 //!
 //! ```text
-//! register, unregister ──► what is to be so              client/registration.rs
-//! go_on ──► frames: what this server does not know yet    client/line.rs
-//! hear ◀── answers: taken, or said again later; lists     client/list.rs
+//! register, unregister ──► desired state                        client/registration.rs
+//! poll_transmit ──► frames that this server has not seen        client/connection.rs
+//! on_frame ◀── responses: accepted, or retried later; lists     client/list.rs
 //! ```
 
 mod line;
@@ -37,91 +37,92 @@ pub use servers::Servers;
 use line::{Asked, Line};
 use registration::{Phase, Standing};
 
-/// The longest frame that a server may send: the longest list, and what stands in front of it.
+/// The maximum size of a frame from a server: the largest list plus its prefix.
 pub const PUSH_BYTES_MAX: usize = limits::LIST_BYTES_MOST + limits::FRAME_BYTES_MAX;
 
-/// One client.
+/// The protocol state of one client.
 #[derive(Debug)]
 pub struct Client {
     who: Identity,
-    /// How long a server may say nothing before it is asked for a sign of life.
+    /// How long a server may be silent before it is sent a heartbeat.
     silence: Duration,
-    /// What is registered wherever it is connected, and what is being taken back.
+    /// The desired registrations, and those being unregistered.
     registrations: BTreeMap<Registration, Standing>,
-    /// How many of them are not being taken back.
+    /// The number of registrations that are not being unregistered.
     wanted: usize,
-    /// The connection to a server, if there is one.
+    /// The current connection, if any.
     line: Option<Line>,
-    /// Numbers of what was given last: a registration, a connection, a request.
+    /// The last registration number, connection number and request id issued.
     registered: u64,
     connections: u32,
     requests: u32,
 }
 
-/// What a client is to servers.
+/// How a client identifies itself to servers.
 #[derive(Clone, Debug)]
 pub struct Identity {
-    /// Random: no two clients have registrations of one id.
+    /// A random number that keeps the registration ids of different clients apart.
     pub id: u64,
-    /// What operators take it for.
+    /// The application name shown to operators.
     pub app: Name,
-    /// Where it is.
+    /// The client's zone.
     pub zone: Name,
-    /// What proves that it may do what it asks, where that matters.
+    /// The access key, for servers that require one.
     pub key: Option<Signer>,
 }
 
-/// What a server tells.
+/// A push or registration result received from a server.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Heard {
-    /// Who publishes a service in one data center.
+    /// The publishers of a service in one data center.
     List {
-        /// Which service.
+        /// The service.
         data_info_id: DataInfoId,
-        /// As far as subscribers of this scope see.
+        /// The scope of the subscription.
         scope: Scope,
-        /// Which center.
+        /// The data center.
         data_center: String,
-        /// Only one above all before is news.
+        /// The list's version. The list is new only if this exceeds all earlier versions.
         version: DatumVersion,
-        /// The texts of its publishers, by zone.
+        /// The published strings, by zone.
         zones: Vec<(String, Boxes)>,
     },
-    /// A value that operators have set; none if they have not, or no more.
+    /// A configuration value set by operators, or its absence.
     Value {
-        /// Under which name.
+        /// The value's id.
         data_info_id: DataInfoId,
-        /// Only one above all before is news.
+        /// The value's version. The value is new only if this exceeds all earlier versions.
         version: i64,
-        /// What it is.
+        /// The value, or `None` if it is unset or removed.
         value: Option<String>,
     },
-    /// A registration is as it should be.
+    /// The server accepted a registration or its removal.
     Taken(Registration),
-    /// It is not.
+    /// The server rejected a registration.
     Refused {
-        /// Which one.
+        /// The rejected registration.
         registration: Registration,
-        /// In the words of the server.
+        /// The server's message.
         why: String,
-        /// It can never be taken as it is, and is not said again.
+        /// Whether the registration can never succeed unchanged. It is then not retried.
         is_for_good: bool,
     },
 }
 
-/// What a server says that makes no sense.
+/// An invalid message from a server.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Nonsense {
-    /// A message that is none.
+    /// The message cannot be decoded.
     #[error(transparent)]
     Message(#[from] MessageError),
-    /// A list without a version.
+    /// A pushed list has no version.
     #[error("the server pushed a provider list without a version")]
     NoVersion,
 }
 
 impl Client {
-    /// One that has nothing registered yet. A server that says nothing for so long is asked for a sign of life.
+    /// Creates a client without registrations. It sends a heartbeat when its server has been silent
+    /// for the given time.
     pub fn new(who: Identity, silence: Duration) -> Self {
         Self {
             who,
@@ -135,23 +136,23 @@ impl Client {
         }
     }
 
-    /// How many registrations it wants.
+    /// Returns the number of registrations that are not being unregistered.
     pub fn wants(&self) -> usize {
         self.wanted
     }
 
-    /// Whether a server is still to be told of this, though it is taken back.
+    /// Returns whether the removal of this registration still has to reach a server.
     pub fn takes_back(&self, registration: &Registration) -> bool {
         let standing = self.registrations.get(registration);
         standing.is_some_and(|standing| standing.boxes.is_none())
     }
 
-    /// The same of anything.
+    /// Returns whether any removal still has to reach a server.
     pub fn takes_anything_back(&self) -> bool {
         self.registrations.len() > self.wanted
     }
 
-    /// Has this registered from here on; a publisher with these texts, which may be others than before. Tells whether that is anything new.
+    /// Adds a registration, or updates a publisher's strings. Returns whether anything changed.
     pub fn register(&mut self, now: Instant, registration: Registration, boxes: Boxes) -> bool {
         let standing = match self.registrations.entry(registration.clone()) {
             Entry::Occupied(entry) => entry.into_mut(),
@@ -175,7 +176,7 @@ impl Client {
         true
     }
 
-    /// Takes it back.
+    /// Removes a registration.
     pub fn unregister(&mut self, now: Instant, registration: &Registration) {
         let Some(standing) = self.registrations.get_mut(registration) else {
             return;
@@ -195,23 +196,24 @@ impl Client {
         }
     }
 
-    /// A server takes it, and is to be told all.
+    /// Starts a new connection, on which all registrations will be sent.
     pub fn connected(&mut self, now: Instant) {
         self.connections += 1;
         self.line = Some(Line::new(self.connections, now + self.silence));
     }
 
-    /// The connection has ended.
+    /// Ends the current connection.
     pub fn disconnected(&mut self) {
         self.line = None;
     }
 
-    /// When to call [`Self::go_on`], if nothing else happens first.
+    /// Returns when to call [`Self::poll_transmit`] if nothing else happens first.
     pub fn next_timeout(&self) -> Option<Instant> {
         self.line.as_ref().map(Line::next_timeout)
     }
 
-    /// Says some of what this server was not told yet, and asks whether it lives if it was silent for long; nothing if there is nothing to say at the time.
+    /// Appends the next registrations that this server has not seen, and a heartbeat if it has been
+    /// silent. Appends nothing if nothing is due.
     pub fn go_on(&mut self, now: Now, out: &mut Vec<u8>) -> Result<(), Silent> {
         let Some(line) = &mut self.line else {
             return Ok(());
@@ -232,7 +234,7 @@ impl Client {
         Ok(())
     }
 
-    /// Takes a frame of the server, and appends the answer to it if it wants one.
+    /// Handles a frame from the server, and appends a response if the frame needs one.
     pub fn hear(
         &mut self,
         now: Instant,
@@ -265,7 +267,8 @@ impl Client {
         }
     }
 
-    /// How a registration went. One that has changed since is said again at once, one that the server does not take after a while.
+    /// Handles the response to a registration. A registration that has changed since is resent at
+    /// once, and a rejected one after a backoff.
     fn on_answer(
         &mut self,
         now: Instant,
@@ -301,7 +304,7 @@ impl Client {
                     is_for_good: false,
                 }
             }
-            // Taken back, in either case.
+            // The removal is complete, whether the server accepted or permanently refused it.
             _ if standing.returns => {
                 standing.come_back();
                 line.say_at(now, registration, standing);
@@ -326,7 +329,7 @@ impl Client {
         }))
     }
 
-    /// Who publishes a service, unless that was subscribed to once and is no more.
+    /// Converts a pushed list to an event, unless the subscription has ended.
     fn list(&self, push: ReceivedData<'_>) -> Result<Option<Heard>, Nonsense> {
         let version = push.version.ok_or(Nonsense::NoVersion)?;
         let data_info_id = DataInfoId::new(&push.data_id, &push.instance_id, &push.group);
@@ -346,30 +349,31 @@ impl Client {
         let configurator = self.as_made(&Registration::Configurator(data_info_id))?;
         Some(Heard::Value {
             data_info_id: configurator.service().clone(),
-            // Some servers give none where there is no value.
+            // Some servers send no version when there is no value.
             version: push.version.unwrap_or_default(),
             value: push.value,
         })
     }
 
-    /// A registration that is not being taken back, in the copy by which whoever made it finds it at once.
+    /// Returns the stored key of an active registration. It shares its allocation with the caller's
+    /// key, which makes the caller's lookup fast.
     fn as_made(&self, registration: &Registration) -> Option<&Registration> {
         let (made, standing) = self.registrations.get_key_value(registration)?;
         standing.boxes.as_ref().map(|_| made)
     }
 }
 
-/// How a registration went.
+/// The server's decision on a registration.
 enum Answer {
     Taken,
-    /// For the time being, and why.
+    /// Rejected temporarily, with the reason.
     NotTaken(String),
-    /// For good.
+    /// Rejected permanently, with the reason.
     Refused(String),
 }
 
 impl Answer {
-    /// What a server says to a registration of this version.
+    /// Decodes the response to a registration with this version.
     fn read(status: Status, frame: &Frame<'_>, version: i64) -> Result<Self, MessageError> {
         if frame.class != register_response::CLASS.as_bytes() {
             return Ok(Self::NotTaken(status.name().to_owned()));
@@ -386,7 +390,7 @@ impl Answer {
     }
 }
 
-/// Tells the server that a push has arrived, whether or not it is news.
+/// Acknowledges a push, whether or not it is new.
 fn write_taken(push: &Frame<'_>, out: &mut Vec<u8>) {
     let taken = PushResult {
         success: true,

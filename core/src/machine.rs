@@ -1,44 +1,48 @@
-//! The one shape of a role: a state machine that is told what happened and says what to do.
+//! The interface of every role: a state machine that takes events and returns effects.
 //!
-//! The driver in `roles` feeds a machine with real events and performs its effects; the simulator does the same with a fake
-//! world and a seed. A turn hands over everything that is there (bounded), then calls `handle_timeout` once: work that was
-//! merged meanwhile (400 changes of one datum) leaves as one effect.
+//! The driver in `roles` feeds a machine real events and performs its effects. The simulator does
+//! the same with a seeded fake environment. Each event loop turn delivers a bounded batch of events
+//! and then calls `handle_timeout` once, so coalesced work (400 changes to one datum) produces one
+//! effect.
 
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
-/// A state machine: events in, effects out, time is a number.
+/// A state machine without I/O: events in, effects out, and the time passed as an argument.
 pub trait Machine {
-    /// What can happen to it.
+    /// The inputs of the machine.
     type Event;
-    /// What it may ask its driver to do.
+    /// The actions that the machine asks its driver to perform.
     type Effect;
 
-    /// Takes one event in. Effects are appended to `out`, in the order in which they must be performed.
+    /// Handles one event. Effects are appended to `out` in the order in which they must be
+    /// performed.
     fn handle(&mut self, now: Now, event: Self::Event, out: &mut Vec<Self::Effect>);
 
-    /// When to call `handle_timeout`, if nothing else happens first. A machine with merged work answers a time in the past.
+    /// Returns when to call `handle_timeout` if no event arrives first. The time is in the past if
+    /// coalesced work is pending.
     fn next_timeout(&self) -> Option<Instant>;
 
-    /// Does what is due at `now`: merged work first, then timers.
+    /// Performs the work that is due at `now`: coalesced work first, then timers.
     fn handle_timeout(&mut self, now: Now, out: &mut Vec<Self::Effect>);
 }
 
-/// The two clocks a decision may use: timers read the first, versions the second.
+/// The current time on both clocks. Timers use the monotonic clock, and versions use the wall
+/// clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Now {
-    /// Never goes back; counts from an arbitrary start.
+    /// Monotonic time since an arbitrary start.
     pub monotonic: Instant,
-    /// Milliseconds since 1970 as the host believes; may jump.
+    /// The host's wall clock in Unix milliseconds. It may jump.
     pub wall_ms: u64,
 }
 
-/// A point of the monotonic clock, in nanoseconds since an arbitrary start.
+/// A point on the monotonic clock, in nanoseconds since an arbitrary start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(pub u64);
 
 impl Instant {
-    /// The time since `earlier`, zero if `earlier` is later.
+    /// Returns the time since `earlier`, or zero if `earlier` is later.
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }

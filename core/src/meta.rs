@@ -1,8 +1,8 @@
-//! What operators told the registry: switches, lists of addresses, values for configurators.
+//! The admin settings: switches, address lists, and values for configurators.
 //!
-//! It changes by commands only. Every holder applies the same commands in the same order and so holds the same state; who
-//! puts them in order (one process, or Raft) is not known here. In a cluster they are part of what all meta nodes hold ([`cluster`]), behind
-//! the seam to whatever orders it ([`consensus`]).
+//! They change only through commands. Every node applies the same commands in the same order, and
+//! so has the same state. This module does not know whether one process or Raft orders them. In a
+//! cluster, they are part of the replicated [`cluster`] state, behind the [`consensus`] interface.
 
 pub mod balance;
 pub mod centers;
@@ -29,67 +29,71 @@ pub use state::MetaState;
 use crate::model::clients::Clients;
 use crate::model::names::{DataInfoId, Name};
 
-/// One change of the operators' data. Whatever depends on the clock comes inside.
+/// A change to the admin settings. Any timestamp is part of the command, so applying it is
+/// deterministic.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MetaCommand {
-    /// Store a value for configurators.
+    /// Stores a value for configurators.
     Put {
-        /// Whose value.
+        /// The value's id.
         data_info_id: DataInfoId,
-        /// Given by the caller; must grow.
+        /// The version chosen by the caller. It must increase.
         version: i64,
         /// The value.
         value: Arc<str>,
     },
-    /// Remove a value; configurators are told that there is none.
+    /// Removes a value. Configurators are notified that there is none.
     Remove {
-        /// Whose value.
+        /// The value's id.
         data_info_id: DataInfoId,
-        /// Given by the caller; must not be older than the value's.
+        /// The version chosen by the caller. It must not be older than the value's.
         version: i64,
     },
-    /// Turn a switch.
+    /// Sets a switch.
     Turn {
-        /// Which.
+        /// The switch.
         switch: Switch,
-        /// How.
+        /// Its new position.
         on: bool,
-        /// Milliseconds since 1970, as the version of the stored value; raised if it would not grow.
+        /// The version of the stored value, in Unix milliseconds. It is raised if it would not
+        /// increase.
         version: i64,
     },
-    /// Replace the blacklist.
+    /// Replaces the blacklist.
     Blacklist {
         /// The new lists.
         blacklist: Blacklist,
-        /// The same as the operator wrote it, which is what configurators of it see.
+        /// The blacklist as the operator wrote it, which its configurators receive.
         text: Arc<str>,
-        /// As for `Turn`.
+        /// As for `SetSwitch`.
         version: i64,
     },
-    /// Take clients off: what they registered goes, and what they register counts for nothing until they are on again.
+    /// Disables clients. Their registrations are removed, and new ones are ignored until the
+    /// clients are enabled again.
     ClientsOff(Vec<OffClient>),
-    /// Take clients on again.
+    /// Enables clients again.
     ClientsOpen(Vec<IpAddr>),
-    /// Ask all sessions to stop, or take that back.
+    /// Requests that all sessions stop, or cancels the request.
     Shutdown {
         /// Whether to stop.
         requested: bool,
     },
-    /// As `ClientsOff`, of clients that may be named by their application, too: an address may be that of many.
+    /// Like `ClientsOff`, but a client may also be selected by application, since several may share
+    /// an address.
     AppsOff(Vec<OffApp>),
-    /// Take the clients of these applications at these addresses on again.
+    /// Enables the clients of these applications at these addresses again.
     AppsOpen(Vec<(IpAddr, Name)>),
-    /// Keep each service on so many nodes.
+    /// Sets the number of nodes that store each service.
     Copies {
-        /// How many, the owner among them.
+        /// The number of nodes, including the owner.
         copies: u8,
-        /// As for `Turn`.
+        /// As for `SetSwitch`.
         version: i64,
     },
 }
 
 impl MetaCommand {
-    /// Whether what the clients whom it is about have registered goes.
+    /// Returns whether the command removes the registrations of the affected clients.
     pub fn takes_off(&self) -> bool {
         matches!(
             self,
@@ -97,7 +101,7 @@ impl MetaCommand {
         )
     }
 
-    /// Whose value it stores or removes, if that is all it does.
+    /// Returns the value's id if the command only stores or removes a value.
     pub fn stored(&self) -> Option<&DataInfoId> {
         match self {
             Self::Put { data_info_id, .. } | Self::Remove { data_info_id, .. } => {
@@ -107,7 +111,7 @@ impl MetaCommand {
         }
     }
 
-    /// Whom it is about, if it is about clients.
+    /// Returns the affected clients, if the command is about clients.
     pub fn whom(&self) -> Option<Clients> {
         match self {
             Self::ClientsOff(clients) => Some(Clients::at(clients.iter().map(|it| it.ip))),
@@ -127,21 +131,22 @@ impl MetaCommand {
     }
 }
 
-/// A value that is on or off, kept as text under a reserved id.
+/// A boolean setting, stored as text under a reserved id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Switch {
-    /// Stop pushing.
+    /// Stops all pushes.
     StopPush,
-    /// Sessions renew what they published: they tell owners on other nodes now and then what these should hold. Off stops that.
+    /// Sessions periodically send digests of their publishers to owners on other nodes. Off stops
+    /// the digests.
     SessionRenew,
-    /// Data servers expire what was not renewed: what session nodes had published that are down. Off keeps it.
+    /// Owners expire the publishers of session nodes that are down. Off retains them.
     DatumExpire,
-    /// Slots go to the nodes that should have them. Off has them stay where they are.
+    /// Slots are rebalanced toward their target nodes. Off pauses rebalancing.
     SlotMoves,
 }
 
 impl Switch {
-    /// All of them.
+    /// All switches.
     pub const ALL: [Self; 4] = [
         Self::StopPush,
         Self::SessionRenew,
@@ -149,7 +154,7 @@ impl Switch {
         Self::SlotMoves,
     ];
 
-    /// Where its value is stored.
+    /// Returns the id under which the switch is stored.
     pub fn data_info_id(self) -> DataInfoId {
         reserved(match self {
             Self::StopPush => "session.stop.push.data.switch",
@@ -160,49 +165,49 @@ impl Switch {
     }
 }
 
-/// Who may not publish or subscribe.
+/// The addresses that may not publish or subscribe.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Blacklist {
-    /// Clients whose publishers are not taken.
+    /// Addresses whose publishers are refused.
     pub publishers: BTreeSet<IpAddr>,
-    /// Clients whose subscribers get nothing.
+    /// Addresses whose subscribers receive nothing.
     pub subscribers: BTreeSet<IpAddr>,
 }
 
 impl Blacklist {
-    /// Where its text is stored.
+    /// Returns the id under which the blacklist's text is stored.
     pub fn data_info_id() -> DataInfoId {
         reserved("session.blacklist.data")
     }
 }
 
-/// Where the number of copies is stored.
+/// Returns the id under which the replica count is stored.
 pub fn copies_id() -> DataInfoId {
     reserved("data.slot.copies")
 }
 
-/// The id of a setting of the registry itself among the stored values.
+/// Returns the reserved id of one of the registry's own settings.
 fn reserved(name: &str) -> DataInfoId {
     DataInfoId::new(name, "9600", "CONFIG")
 }
 
-/// A client that an operator took off.
+/// A client address that an operator disabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffClient {
-    /// Its address.
+    /// The client's address.
     pub ip: IpAddr,
-    /// Whether its publishers count for nothing.
+    /// Whether its publishers are ignored.
     pub publishers: bool,
-    /// Whether its subscribers get nothing.
+    /// Whether its subscribers receive nothing.
     pub subscribers: bool,
 }
 
-/// A client that an operator took off, named by its application if others share its address.
+/// A disabled client, identified by its application if others share its address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffApp {
-    /// The application; `None` means all at the address.
+    /// The application, or `None` for all clients at the address.
     pub app: Option<Name>,
-    /// Its address, and what of it is off.
+    /// The address, and which registrations are disabled.
     pub client: OffClient,
 }
 
@@ -212,42 +217,42 @@ impl OffApp {
     }
 }
 
-/// The two sides that a list of addresses may be about.
+/// The kind of registration that an address list applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Side {
-    /// Who publishes.
+    /// Publishers.
     Publisher,
-    /// Who subscribes.
+    /// Subscribers.
     Subscriber,
 }
 
-/// A command that was taken.
+/// The result of an accepted command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Applied {
-    /// The version that the touched value, or list of clients, has.
+    /// The resulting version of the affected value or client list.
     pub version: i64,
-    /// The stored value that changed: its configurators are to be told.
+    /// The stored value that changed. Its configurators must be notified.
     pub provided: Option<DataInfoId>,
-    /// What else the sessions have to do.
+    /// What else the sessions must do.
     pub effect: Effect,
 }
 
-/// What a command means for the sessions beyond a changed value.
+/// What sessions must do after a command, besides pushing a changed value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Effect {
     /// Nothing.
     Nothing,
-    /// Push no more.
+    /// Stop pushing.
     PushStopped,
-    /// Push again, and first what subscribers missed.
+    /// Resume pushing, starting with what subscribers missed.
     PushResumed,
-    /// Look again at who may publish and subscribe.
+    /// Recheck which clients may publish and subscribe.
     BlacklistChanged,
-    /// Drop what these clients registered.
+    /// Remove the registrations of these clients.
     ClientsOff {
-        /// Whose publishers go.
+        /// The clients whose publishers are removed.
         publishers: Clients,
-        /// Whose subscribers go.
+        /// The clients whose subscribers are removed.
         subscribers: Clients,
     },
     /// Close the connections of these clients, so that they register again.
@@ -256,42 +261,43 @@ pub enum Effect {
     Shutdown,
 }
 
-/// Why a command was not taken; the state is as before.
+/// Why a command was refused. The state is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
-    /// The value held is as new or newer.
+    /// The stored value is at least as new.
     #[error("version {given} is not newer than {held}")]
     NotNewer {
-        /// The version held.
+        /// The stored version.
         held: i64,
-        /// The version given.
+        /// The version in the command.
         given: i64,
     },
-    /// There are as many values as may be.
+    /// The maximum number of values is reached.
     #[error("the limit of {limit} stored values is reached")]
     TooManyValues {
-        /// How many may be.
+        /// The maximum number of values.
         limit: usize,
     },
-    /// The values together would be too long.
+    /// The values would exceed their total size limit.
     #[error("the stored values would exceed the limit of {limit} bytes")]
     TooManyBytes {
-        /// How long they may be.
+        /// The limit in bytes.
         limit: usize,
     },
     /// A list of addresses would be too long.
     #[error("the list would exceed the limit of {limit} addresses")]
     TooManyAddresses {
-        /// How long it may be.
+        /// The maximum number of addresses.
         limit: usize,
     },
-    /// Settings of the registry are changed by their own commands.
+    /// The id belongs to a registry setting, which has its own command.
     #[error("{data_info_id} is a reserved setting: change it through its own endpoint")]
     Reserved {
-        /// The setting.
+        /// The reserved id.
         data_info_id: DataInfoId,
     },
-    /// Sessions are stopped only while pushing is stopped, so that clients do not see each other go.
+    /// Sessions may stop only while pushes are stopped, so that clients do not see each other
+    /// disappear.
     #[error("pushes are still enabled: stop pushing first")]
     NotStopped,
 }

@@ -1,42 +1,42 @@
-//! The counters of one core: plain numbers, one struct per core, added up when somebody asks.
+//! Per-core metrics: one struct of plain numbers per core, summed on request.
 //!
-//! Name, help and label of a metric are declared once, beside the field that counts it; `/metrics` is written from the same
-//! table. A gauge is set by whoever answers the question, a counter only grows.
+//! A metric's name, help text and label are declared once, next to its field, and `/metrics` is
+//! rendered from the same table. Gauges are set when the stats are queried; counters only grow.
 
 use serde::{Deserialize, Serialize};
 
-/// What the exposition needs to know about one metric.
+/// The description of one metric, for the Prometheus exposition.
 #[derive(Debug)]
 pub struct Family<R: 'static> {
-    /// The name without the product's prefix, with its unit; a counter's ends in `_total`.
+    /// The name with its unit, without the product prefix. A counter's name ends in `_total`.
     pub name: &'static str,
-    /// One sentence.
+    /// The help text.
     pub help: &'static str,
-    /// What kind of number it is.
+    /// The metric type.
     pub kind: Kind,
-    /// The name of the label that tells its samples apart, if it has several.
+    /// The label that distinguishes the samples, if there are several.
     pub label: Option<&'static str>,
-    /// Its samples.
+    /// The samples.
     pub samples: &'static [Sample<R>],
 }
 
-/// What kind of number a metric is.
+/// The Prometheus type of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Only grows while the process lives.
+    /// Only increases while the process runs.
     Counter,
     /// Goes up and down.
     Gauge,
-    /// A distribution of times.
+    /// A distribution of durations.
     Histogram,
 }
 
-/// One number of a metric.
+/// One time series of a metric.
 #[derive(Debug)]
 pub struct Sample<R: 'static> {
-    /// The value of the family's label; empty in a family without one.
+    /// The value of the family's label, or empty if the family has none.
     pub value: &'static str,
-    /// Reads it.
+    /// Returns the sample's field.
     pub read: fn(&Stats) -> &R,
 }
 
@@ -52,9 +52,9 @@ macro_rules! stats {
             $time_name:literal by $time_label:literal { $( $time_field:ident = $time_value:literal ),* $(,)? }
         )* }
     ) => {
-        /// The counters of one core. The names and meanings of the fields are those of their metrics.
+        /// The metrics of one core. Each field has the name and meaning of its metric.
         ///
-        /// What another version does not count is zero.
+        /// Fields missing from another version's serialized stats default to zero.
         #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
         #[serde(default)]
         pub struct Stats {
@@ -69,7 +69,7 @@ macro_rules! stats {
         }
 
         impl Stats {
-            /// All metrics that are one number.
+            /// All counters and gauges.
             pub const NUMBERS: &'static [Family<u64>] = &[ $( Family {
                 name: $name,
                 help: $help,
@@ -78,7 +78,7 @@ macro_rules! stats {
                 samples: &[ $( Sample { value: stats!(@value $($value)?), read: |stats| &stats.$field } ),* ],
             } ),* ];
 
-            /// All metrics that are a distribution of times.
+            /// All histograms.
             pub const TIMES: &'static [Family<Histogram>] = &[ $( Family {
                 name: $time_name,
                 help: $time_help,
@@ -87,7 +87,7 @@ macro_rules! stats {
                 samples: &[ $( Sample { value: $time_value, read: |stats| &stats.$time_field } ),* ],
             } ),* ];
 
-            /// Adds what another core counted.
+            /// Adds another core's stats.
             pub fn add(&mut self, other: &Self) {
                 $( $( self.$field = self.$field.saturating_add(other.$field); )* )*
                 $( $( self.$time_field.add(&other.$time_field); )* )*
@@ -347,7 +347,7 @@ stats! {
 }
 
 impl Stats {
-    /// Bytes of memory by what they are for.
+    /// Returns the memory use in bytes, by purpose.
     pub fn memory(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let family = Self::NUMBERS.iter().filter(|it| it.name == "memory_bytes");
         let kinds = family.flat_map(|family| family.samples);
@@ -355,26 +355,28 @@ impl Stats {
     }
 }
 
-/// A distribution of times in fixed buckets: recording allocates nothing and costs a few comparisons.
+/// A distribution of durations in fixed buckets. Recording costs a few comparisons and no
+/// allocation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Histogram {
-    /// One count per bound and one for what is above all.
+    /// One count per bound, and one for durations above all bounds.
     counts: [u64; BOUNDS + 1],
     sum_nanos: u64,
 }
 
 impl Histogram {
-    /// The upper ends of the buckets in nanoseconds, inclusive: 1, 2, 5 of every power of ten from 1 µs to 50 s.
+    /// The inclusive upper bounds of the buckets in nanoseconds: 1, 2 and 5 times each power of
+    /// ten, from 1 µs to 50 s.
     pub const BOUNDS: [u64; BOUNDS] = bounds();
 
-    /// Counts one time.
+    /// Records one duration.
     pub fn record(&mut self, nanos: u64) {
         let bucket = Self::BOUNDS.partition_point(|&bound| bound < nanos);
         self.counts[bucket] += 1;
         self.sum_nanos = self.sum_nanos.saturating_add(nanos);
     }
 
-    /// Adds what another counted.
+    /// Adds another histogram's counts.
     pub fn add(&mut self, other: &Self) {
         for (mine, theirs) in self.counts.iter_mut().zip(other.counts) {
             *mine = mine.saturating_add(theirs);
@@ -382,7 +384,7 @@ impl Histogram {
         self.sum_nanos = self.sum_nanos.saturating_add(other.sum_nanos);
     }
 
-    /// What was counted after `earlier`, which is what this one was then.
+    /// Returns what was recorded since `earlier`, an older clone of this histogram.
     #[must_use]
     pub fn since(&self, earlier: &Self) -> Self {
         Self {
@@ -393,7 +395,8 @@ impl Histogram {
         }
     }
 
-    /// Within how many nanoseconds this part of all lies; nothing where there is none.
+    /// Returns the bucket bound, in nanoseconds, at or below which this fraction of the durations
+    /// lies. Returns `None` if the histogram is empty.
     pub fn within(&self, part: f64) -> Option<u64> {
         let count = self.count();
         let mut bounds = Self::BOUNDS.iter().zip(self.cumulative());
@@ -402,7 +405,7 @@ impl Histogram {
         (count > 0).then(|| found.map_or(longest, |(bound, _)| *bound))
     }
 
-    /// How many times were at most the bound, for each of `BOUNDS` and then for all.
+    /// Returns the cumulative count for each of `BOUNDS`, followed by the total count.
     pub fn cumulative(&self) -> impl Iterator<Item = u64> + '_ {
         self.counts.iter().scan(0_u64, |below, count| {
             *below = below.saturating_add(*count);
@@ -410,18 +413,18 @@ impl Histogram {
         })
     }
 
-    /// How many times were counted.
+    /// Returns the number of recorded durations.
     pub fn count(&self) -> u64 {
         self.counts.into_iter().fold(0, u64::saturating_add)
     }
 
-    /// All times together, in nanoseconds.
+    /// Returns the sum of the recorded durations, in nanoseconds.
     pub fn sum_nanos(&self) -> u64 {
         self.sum_nanos
     }
 }
 
-/// How many buckets have an upper end.
+/// The number of buckets with an upper bound.
 const BOUNDS: usize = 24;
 
 const fn bounds() -> [u64; BOUNDS] {

@@ -1,29 +1,29 @@
-//! What somebody may do on the ports of operators.
+//! Roles on the admin ports.
 
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// So much. Who may do one of these may do those before it.
+/// An admin role. Each role includes the ones before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Power {
-    /// What everybody may: find servers, ask after health.
+    /// Public endpoints only: server discovery and health.
     #[default]
     Nothing,
-    /// See who is there: digests, connections, what operators have set.
+    /// Read digests, connections and admin settings.
     Read,
-    /// Turn switches, take clients off, move what nodes hold.
+    /// Change switches, disable clients and move slots.
     Operate,
-    /// Say who may do what, and which nodes and data centers there are.
+    /// Manage access keys, nodes and data centers.
     Administer,
 }
 
 impl Power {
-    /// All of them, the least first.
+    /// All roles, lowest first.
     pub const ALL: [Self; 4] = [Self::Nothing, Self::Read, Self::Operate, Self::Administer];
 
-    /// Its name on command lines and in JSON.
+    /// Returns the name used on the command line and in JSON.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Nothing => "nothing",

@@ -1,4 +1,4 @@
-//! Which services somebody means: `com.example.*`, or with group and instance id as the registry writes them.
+//! Service name patterns, such as `com.example.*`, optionally with an instance id and a group.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::names::DataInfoId;
 
-/// What stands between the parts of a service's name.
+/// The separator between the parts of a service name.
 const BETWEEN: &str = "#@#";
 
-/// `dataId`, or `dataId#@#instanceId#@#group`; in each part `*` stands for any text.
+/// `dataId`, or `dataId#@#instanceId#@#group`. In each part, `*` matches any text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Pattern(Box<str>);
@@ -37,7 +37,7 @@ impl fmt::Display for Pattern {
 }
 
 impl Pattern {
-    /// Whether it means this service, too.
+    /// Returns whether the pattern matches the service.
     pub fn covers(&self, service: &DataInfoId) -> bool {
         let mut parts = self.0.split(BETWEEN);
         let names = [service.data_id(), service.instance_id(), service.group()];
@@ -48,7 +48,8 @@ impl Pattern {
     }
 }
 
-/// Goes back to the last `*` at most, so a text of any length costs no more than the product of both.
+/// Glob matching that backtracks only to the last `*`, so the cost is at most the product of both
+/// lengths.
 fn matches(pattern: &str, text: &str) -> bool {
     let (pattern, text) = (pattern.as_bytes(), text.as_bytes());
     let (mut at, mut done) = (0, 0);

@@ -1,4 +1,4 @@
-//! How a client proves that it has a key, with each registration.
+//! Client-side signing of registrations with an access key.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use sha2::Sha256;
 use super::signer;
 use crate::protocol::sofa::Credentials;
 
-/// A key as its owner has it.
+/// An access key's name and secret, as a client holds them.
 #[derive(Clone)]
 pub struct Signer {
     name: Box<str>,
@@ -18,7 +18,7 @@ pub struct Signer {
 }
 
 impl Signer {
-    /// The key of this name.
+    /// Creates a signer for the key with this name and secret.
     pub fn new(name: &str, secret: &str) -> Self {
         Self {
             name: name.into(),
@@ -26,7 +26,8 @@ impl Signer {
         }
     }
 
-    /// What proves it to servers for some minutes, for registrations of this instance.
+    /// Returns credentials for registrations with this instance id. They are valid for a few
+    /// minutes.
     pub fn sign<'a>(&'a self, instance_id: &'a str, now_ms: u64) -> Credentials<'a> {
         let timestamp = now_ms.to_string();
         let mac = self.mac.clone();

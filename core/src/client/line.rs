@@ -1,4 +1,5 @@
-//! A connection of a client to a server: what that was told, what it has yet to answer, and whether it lives.
+//! The state of one connection to a server: what was sent, what is unanswered, and whether the
+//! server is alive.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -9,23 +10,23 @@ use crate::machine::Instant;
 
 use super::registration::{Phase, Registration, Standing};
 
-/// So many registrations wait for their answers at a time; the next is said when one has come.
+/// The maximum number of unanswered registrations. The next one is sent when a response arrives.
 pub(super) const UNANSWERED_MAX: usize = 256;
 
 #[derive(Debug)]
 pub(super) struct Line {
-    /// Counted from 1, so that what was said on an earlier one is known as such.
+    /// The connection number, from 1. It distinguishes what was sent on earlier connections.
     number: u32,
     told_up_to: Told,
-    /// What else is to be said, and when. Each registration stands here once at most.
+    /// Other registrations to send, and when. Each appears at most once.
     due: BTreeSet<(Instant, Registration)>,
     unanswered: BTreeMap<u32, Asked>,
-    /// When it has been silent for too long, and how often it has.
+    /// When the next heartbeat is due, and how many are unanswered.
     beats_at: Instant,
     beats: u32,
 }
 
-/// How much of what was there when it began the server was told.
+/// The progress of sending the registrations that existed when the connection started.
 #[derive(Debug)]
 enum Told {
     Nothing,
@@ -33,7 +34,7 @@ enum Told {
     Everything,
 }
 
-/// What a server was asked.
+/// A registration request that awaits its response.
 #[derive(Debug)]
 pub(super) struct Asked {
     pub(super) registration: Registration,
@@ -41,7 +42,7 @@ pub(super) struct Asked {
     at: Instant,
 }
 
-/// A server gives no sign of life any more.
+/// The server has stopped answering heartbeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the server does not answer heartbeats")]
 pub struct Silent;
@@ -70,13 +71,13 @@ impl Line {
         first.map_or(self.beats_at, |first| first.min(self.beats_at))
     }
 
-    /// The server has said something: it lives, and is asked whether it does at that time at the earliest.
+    /// Records that the server sent something, and postpones the next heartbeat to the given time.
     pub(super) fn is_heard(&mut self, beats_at: Instant) {
         self.beats_at = beats_at;
         self.beats = 0;
     }
 
-    /// Whether it was silent for so long that it is to be asked for a sign of life.
+    /// Returns whether a heartbeat is due, and counts it. Fails if too many are unanswered.
     pub(super) fn is_to_be_asked(
         &mut self,
         now: Instant,
@@ -88,7 +89,8 @@ impl Line {
         if self.beats == limits::CLIENT_BEATS_MISSED_MAX {
             return Err(Silent);
         }
-        // From now, not from when it was due: who stood still for long asks once before it judges.
+        // Count from now, not from the due time, so that a stalled client sends one heartbeat
+        // before it gives up.
         self.beats_at = now + silence;
         self.beats += 1;
         Ok(true)
@@ -98,7 +100,7 @@ impl Line {
         self.unanswered.len() < UNANSWERED_MAX
     }
 
-    /// What is to be said next.
+    /// Returns the next registration to send.
     pub(super) fn next(
         &mut self,
         now: Instant,
@@ -126,7 +128,7 @@ impl Line {
             if standing.connection == self.number || standing.phase == Phase::Refused {
                 continue;
             }
-            // What listens and was being taken back has ended with the connection before.
+            // A subscription that was being removed has already ended with the previous connection.
             if standing.boxes.is_none() && registration.listens() {
                 if !standing.returns {
                     registrations.remove(&registration);
@@ -138,7 +140,7 @@ impl Line {
         }
     }
 
-    /// It was said.
+    /// Records that a registration was sent.
     pub(super) fn has_asked(
         &mut self,
         at: Instant,
@@ -157,12 +159,12 @@ impl Line {
         self.unanswered.insert(request, asked);
     }
 
-    /// What this answers; nothing if nobody waits for it any more.
+    /// Removes and returns the pending request with this id, unless it has timed out.
     pub(super) fn answered(&mut self, request: u32) -> Option<Asked> {
         self.unanswered.remove(&request)
     }
 
-    /// Has said again what was not answered for too long.
+    /// Schedules a resend of the requests that have timed out.
     pub(super) fn give_up_waiting(
         &mut self,
         now: Instant,
@@ -179,7 +181,7 @@ impl Line {
         }
     }
 
-    /// A registration has changed: it is said as soon as the one before is answered.
+    /// Schedules a changed registration. It is sent once the previous version is answered.
     pub(super) fn change(
         &mut self,
         now: Instant,

@@ -1,6 +1,7 @@
-//! Who provides a service, as a subscriber was told last, and what each change of it was.
+//! Provider lists as a subscriber last received them, and the differences between them.
 //!
-//! A list stays while no server answers. A server that comes later may tell an older one, which is not taken: versions only grow.
+//! A list is retained while no server is reachable. An older list from a later server is ignored,
+//! because versions only increase.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,7 +23,7 @@ pub struct Provider {
     weight: u32,
 }
 
-/// Of a provider that says none.
+/// The weight of a provider without a `weight` parameter.
 const WEIGHT: u32 = 100;
 
 impl Provider {
@@ -140,11 +141,11 @@ impl Change {
     }
 }
 
-/// Who is in `list` more often than in `other`.
+/// Returns the multiset difference: providers that occur more often in `list` than in `other`.
 fn beyond<'a>(list: &'a [Provider], other: &'a [Provider]) -> impl Iterator<Item = &'a Provider> {
     let (list, other) = differing(list, other);
     let mut counts = BTreeMap::<_, usize>::new();
-    // What is left of one each differs, and needs no count.
+    // If each side has at most one provider left, they differ and need no counting.
     if list.len().max(other.len()) > 1 {
         let others = other.iter();
         others.for_each(|it| *counts.entry(it).or_default() += 1);
@@ -159,7 +160,7 @@ fn beyond<'a>(list: &'a [Provider], other: &'a [Provider]) -> impl Iterator<Item
     list.iter().filter(is_beyond)
 }
 
-/// Both without what they begin and end with alike: mostly one provider is left of thousands.
+/// Strips the common prefix and suffix. Usually one provider of thousands remains.
 fn differing<'a>(
     mut one: &'a [Provider],
     mut other: &'a [Provider],
@@ -181,7 +182,7 @@ fn are_same(one: &List, other: &List) -> bool {
     one.len() == other.len() && beyond(one, other).next().is_none()
 }
 
-/// What a subscriber knows of a service: a list of each data center.
+/// A subscriber's view of one service: one list per data center.
 #[derive(Debug, Default)]
 pub struct Lists {
     centers: BTreeMap<Name, (DatumVersion, List)>,
@@ -189,12 +190,12 @@ pub struct Lists {
 }
 
 impl Lists {
-    /// All that are known; nothing before the first word of a server.
+    /// Returns the providers of all data centers, or `None` before the first push.
     pub fn all(&self) -> Option<&List> {
         self.all.as_ref()
     }
 
-    /// Takes what a server tells of a data center. Gives all lists together if that makes a difference.
+    /// Applies a push for one data center. Returns the combined list if it changed.
     pub fn take(
         &mut self,
         data_center: &str,
@@ -213,7 +214,7 @@ impl Lists {
             (Some(only), 1) => only.clone(),
             (first, _) => first.into_iter().chain(lists).flatten().cloned().collect(),
         };
-        // Some servers tell the same providers in another order each time.
+        // Some servers send the same providers in a different order each time.
         if self.all.as_ref().is_some_and(|known| are_same(known, &all)) {
             return None;
         }

@@ -1,4 +1,4 @@
-//! What a client has registered, and how far that is.
+//! A client's registrations and their progress.
 
 use crate::cluster::link::Backoff;
 use crate::limits;
@@ -11,19 +11,20 @@ use crate::protocol::sofa::{
 
 use super::Identity;
 
-/// What a client wants of servers. They are told in this order: whoever is listed comes first.
+/// Identifies one registration of a client. Registrations are sent in this order, publishers first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Registration {
-    /// Being listed for this service. The number is the client's own, which may have several of one service.
+    /// A publisher of this service. The number distinguishes the client's publishers of one
+    /// service.
     Publisher(DataInfoId, u64),
-    /// Being told who is, as far as this scope.
+    /// A subscription to this service with this scope.
     Subscriber(DataInfoId, Scope),
-    /// Being told what operators set under this name.
+    /// A subscription to the configuration value with this id.
     Configurator(DataInfoId),
 }
 
 impl Registration {
-    /// What it is for.
+    /// Returns the service or value that the registration refers to.
     pub fn service(&self) -> &DataInfoId {
         match self {
             Self::Publisher(service, _)
@@ -32,7 +33,8 @@ impl Registration {
         }
     }
 
-    /// Whether servers tell something because of it. The end of a connection takes it back for certain; publishers await their clients for a while.
+    /// Returns whether the registration receives pushes. Such a registration always ends with its
+    /// connection, while publishers have a grace period.
     pub(super) fn listens(&self) -> bool {
         !matches!(self, Self::Publisher(..))
     }
@@ -46,33 +48,34 @@ impl Registration {
     }
 }
 
-/// How a registration stands.
+/// The state of one registration.
 #[derive(Debug)]
 pub(super) struct Standing {
-    /// Which one it is of this client.
+    /// The registration's number within this client.
     number: u64,
-    /// Counts its changes.
+    /// Increases with each change.
     pub(super) version: i64,
-    /// The texts of a publisher, and none of others; nothing where it is being taken back.
+    /// A publisher's strings, or empty for other kinds. `None` while it is being unregistered.
     pub(super) boxes: Option<Boxes>,
-    /// It is wanted again once it is taken back: a server to which nothing had changed would tell no list.
+    /// Whether to register again once the removal completes. A server that saw no change would push
+    /// no list.
     pub(super) returns: bool,
     pub(super) phase: Phase,
-    /// For which connection that holds; 0 where no server has heard of it.
+    /// The connection that `phase` refers to, or 0 if the registration was never sent.
     pub(super) connection: u32,
     backoff: Backoff,
 }
 
-/// How far a server is with a registration.
+/// The progress of a registration on one connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// It is to be told.
+    /// Waiting to be sent.
     Due,
-    /// It was told.
+    /// Sent and not yet answered.
     Asked,
-    /// It has it.
+    /// Accepted by the server.
     Taken,
-    /// It will never take it, and no other will.
+    /// Refused permanently, as it would be by every server.
     Refused,
 }
 
@@ -89,18 +92,18 @@ impl Standing {
         }
     }
 
-    /// It is to be so from here on.
+    /// Sets the desired state. `None` unregisters.
     pub(super) fn change(&mut self, boxes: Option<Boxes>) {
         self.boxes = boxes;
         self.version += 1;
         if self.phase == Phase::Refused {
-            // As it is by now, nobody has judged it.
+            // No server has refused the changed registration.
             self.phase = Phase::Due;
             self.connection = 0;
         }
     }
 
-    /// It was taken back, and is wanted again.
+    /// Registers again after a completed removal.
     pub(super) fn come_back(&mut self) {
         self.returns = false;
         self.change(Some(Boxes::default()));
@@ -110,7 +113,7 @@ impl Standing {
         self.boxes.is_none() && self.version > 0
     }
 
-    /// Whether no server has been told of it.
+    /// Returns whether the registration was never sent to a server.
     pub(super) fn is_unheard_of(&self) -> bool {
         self.connection == 0
     }
@@ -120,13 +123,13 @@ impl Standing {
         self.backoff.reset();
     }
 
-    /// How long to wait before a server is asked again that did not take it.
+    /// Returns the delay before retrying a rejected registration.
     pub(super) fn pause(&mut self, random: u64) -> std::time::Duration {
         let spread = (random ^ self.number).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         self.backoff.pause(spread)
     }
 
-    /// Appends the frame that tells it.
+    /// Appends the request frame for the registration.
     pub(super) fn write(
         &self,
         who: &Identity,
@@ -177,7 +180,7 @@ impl Standing {
     }
 }
 
-/// A canonical UUID, the form of all registration ids.
+/// Formats a registration id as a canonical UUID, as all clients do.
 fn register_id(client: u64, number: u64) -> String {
     let [high, low] = [client >> 32, client >> 16 & 0xffff];
     format!("{high:08x}-{low:04x}-4000-8000-{number:012x}")

@@ -1,20 +1,20 @@
-//! Which servers take clients, and which of them is next.
+//! The list of known servers, and the choice of the next one.
 
 use std::time::Duration;
 
 use crate::cluster::link::Backoff;
 
-/// Those that a client may connect to.
+/// The servers that a client may connect to.
 #[derive(Clone, Debug, Default)]
 pub struct Servers {
     known: Vec<Box<str>>,
-    /// Which one was tried last.
+    /// The server that was tried last.
     last: Option<Box<str>>,
     backoff: Backoff,
 }
 
 impl Servers {
-    /// These are the servers from here on, each as `host:port`. None at all is no answer: those before stay.
+    /// Replaces the servers, each given as `host:port`. An empty list is ignored.
     pub fn be(&mut self, servers: impl IntoIterator<Item = Box<str>>) {
         let servers: Vec<_> = servers.into_iter().collect();
         if !servers.is_empty() {
@@ -22,7 +22,8 @@ impl Servers {
         }
     }
 
-    /// The same, as a session node tells them: `host:port;host:port`, where each may have something of its own behind a question mark.
+    /// Replaces the servers from a discovery response: `host:port;host:port`, where each entry may
+    /// have a query string.
     pub fn read(&mut self, told: &str) {
         let servers = told.split(';').filter_map(|server| {
             let address = server.trim().split('?').next()?;
@@ -33,7 +34,7 @@ impl Servers {
         self.be(servers);
     }
 
-    /// One of them at random, so that clients spread; another one than the last, if there is one.
+    /// Picks a server at random to spread clients, avoiding the last one if possible.
     pub fn next(&mut self, random: u64) -> Option<&str> {
         let known = self.known.iter().map(|server| &**server);
         let others = known.filter(|server| Some(*server) != self.last.as_deref());
@@ -47,12 +48,12 @@ impl Servers {
         self.last.as_deref()
     }
 
-    /// How long to wait before the next one is tried: ever longer, while none is sound.
+    /// Returns the delay before the next attempt. It grows until a connection is healthy.
     pub fn pause(&mut self, random: u64) -> Duration {
         self.backoff.pause(random)
     }
 
-    /// A server was sound.
+    /// Resets the backoff after a healthy connection.
     pub fn be_sound(&mut self) {
         self.backoff.reset();
     }

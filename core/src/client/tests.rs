@@ -1,4 +1,4 @@
-//! A client as a server hears it, and what it makes of what that says.
+//! Tests of the client against a scripted server.
 
 use super::line::UNANSWERED_MAX;
 use super::*;
@@ -60,7 +60,7 @@ impl Said {
     }
 }
 
-/// A client and its clock.
+/// A client with a fake clock.
 struct Dialogue {
     client: Client,
     now: Now,
@@ -117,7 +117,7 @@ impl Dialogue {
         self.says().into_iter().map(|said| said.what).collect()
     }
 
-    /// Hears a frame; gives its answer, too.
+    /// Delivers a frame, and returns the event and the client's response.
     fn hears(&mut self, bytes: &[u8]) -> (Option<Heard>, Vec<u8>) {
         let Ok(Decoded::Frame { frame, .. }) = decode(bytes) else {
             panic!("no frame");
@@ -278,7 +278,7 @@ fn what_is_not_answered_is_said_again() {
     let again = one.after(limits::CLIENT_ANSWER_MAX).says();
 
     assert_eq!(again[0].register_id, first[0].register_id);
-    // The first answer comes after all, and settles nothing.
+    // The first response arrives late, and is ignored.
     assert_eq!(one.is_answered(&first[0], true, false), None);
     one.is_taken(&again);
 }
@@ -304,7 +304,7 @@ fn a_publisher_that_is_taken_back_while_no_server_is_there_is_taken_back_at_the_
     assert!(!one.client.takes_anything_back());
 }
 
-/// A server that were told nothing new would tell no list.
+/// A server that saw no change would push no list.
 #[test]
 fn who_subscribes_again_at_once_is_taken_back_in_between() {
     let mut one = Dialogue::connected();
@@ -325,7 +325,7 @@ fn who_subscribes_again_at_once_is_taken_back_in_between() {
     assert_eq!(again[0].what, "+a");
     one.is_taken(&again);
 
-    // The end of the connection does the same.
+    // Closing the connection has the same effect.
     take_back(&mut one);
     one.register(subscriber("a"), None);
     one.client.connected(one.now.monotonic);

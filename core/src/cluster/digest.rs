@@ -1,6 +1,7 @@
-//! Sums over what a session publishes, by which an owner finds that it holds something else.
+//! Checksums of a session's publishers, by which an owner detects that its state has diverged.
 //!
-//! Nothing should ever make them differ. If something does, the two are level again in seconds, and it is counted.
+//! They should never differ. If they do, the slot is resynchronized within seconds and the repair
+//! is counted.
 
 use std::ops::AddAssign;
 
@@ -10,25 +11,26 @@ use crate::cluster::slots::Slot;
 use crate::model::names::CoreId;
 use crate::model::publisher::Publisher;
 
-/// Claims, whatever their order.
+/// An order-independent checksum of claims.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Digest {
     count: u32,
     sum: u64,
 }
 
-/// What one core of a session publishes in a range of slots, said to one core of their owner.
+/// The digests of one session core's publishers in a range of slots, sent to one core of their
+/// owner.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Digests {
-    /// The core that speaks, of so many: it has no word on slots of others.
+    /// The sending core. The digests do not cover the slots of other cores.
     pub core: CoreId,
-    /// How many there are.
+    /// The number of cores on the sending node.
     pub cores: u16,
-    /// From this slot ...
+    /// The first slot of the range.
     pub first: Slot,
-    /// ... to this.
+    /// The last slot of the range, inclusive.
     pub last: Slot,
-    /// Those in which it publishes something, in order.
+    /// The slots that have publishers, in order.
     pub slots: Vec<(Slot, Digest)>,
 }
 
@@ -40,18 +42,19 @@ impl AddAssign<&Publisher> for Digest {
 }
 
 impl Digests {
-    /// Of one slot; that of nothing where none stands there.
+    /// Returns the digest of a slot, which is the empty digest if the slot is not listed.
     pub fn of(&self, slot: Slot) -> Digest {
         let found = self.slots.binary_search_by_key(&slot, |&(slot, _)| slot);
         found.map_or_else(|_| Digest::default(), |place| self.slots[place].1)
     }
 
-    /// Whether it is about this slot alone: said in place of all that it sums up, where the stream of a slot begins anew.
+    /// Returns whether the range is exactly this slot. Such a digest is sent instead of the claims
+    /// when a slot's stream restarts.
     pub fn are_of(&self, slot: Slot) -> bool {
         (self.first, self.last) == (slot, slot)
     }
 
-    /// Whether it has a word on this slot.
+    /// Returns whether the digests cover this slot.
     pub fn covers(&self, slot: Slot) -> bool {
         let is_here = slot.core(self.cores.max(1)) == self.core;
         is_here && (self.first..=self.last).contains(&slot)

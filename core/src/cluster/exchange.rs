@@ -1,7 +1,7 @@
-//! What a session and an owner shard say to each other.
+//! The messages between a session and the data shard that owns a service.
 //!
-//! Inside one process these are moved; between nodes they will be encoded, which is why they derive the codec and why the
-//! simulator always sends them through it. All that one session core says to one shard is one FIFO stream.
+//! Within one process they are moved, and between nodes they are encoded. The simulator always
+//! encodes them. All messages from one session core to one shard form one FIFO stream.
 
 use std::sync::Arc;
 
@@ -11,53 +11,53 @@ use crate::model::names::{DataInfoId, RegisterId, brief};
 use crate::model::publisher::{Holder, Order, Publisher};
 use crate::model::version::DatumVersion;
 
-/// The sender's mark on a change: comes back in `Done`, and makes a resend recognisable.
+/// The sender's id for a change. It is returned in `Done`, and identifies a resend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Token(pub u64);
 
-/// From a session home core to the shard that owns the dataInfoId.
+/// A message from a session's home core to the shard that owns the dataInfoId.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ToData {
-    /// A client registered or changed a publisher. Lost: sent again until `Done`.
+    /// A client registered or changed a publisher. Resent until `Done` arrives.
     Put {
-        /// Which service.
+        /// The service.
         #[serde(with = "brief")]
         data_info_id: DataInfoId,
-        /// Answered with `Done`.
+        /// Returned in `Done`.
         token: Token,
-        /// The whole registration.
+        /// The complete registration.
         publisher: Arc<Publisher>,
     },
-    /// A publisher goes. Lost: sent again until `Done`.
+    /// A publisher is removed. Resent until `Done` arrives.
     Remove {
-        /// Which service.
+        /// The service.
         #[serde(with = "brief")]
         data_info_id: DataInfoId,
-        /// Which of its publishers.
+        /// The publisher to remove.
         register_id: RegisterId,
-        /// How.
+        /// The details of the removal.
         removal: Box<Removal>,
-        /// Answered with `Done`.
+        /// Returned in `Done`.
         token: Token,
     },
-    /// Tell me what you have and, from now on, every change. Answered always; lost: sent again until answered.
+    /// Requests the datum and all its later changes. Always answered, and resent until it is.
     Interest {
-        /// Which service.
+        /// The service.
         #[serde(with = "brief")]
         data_info_id: DataInfoId,
         /// The version the session holds.
         have: DatumVersion,
     },
-    /// I need no more notices. Lost: costs a notice, which is answered with this again.
+    /// Cancels an interest. If it is lost, the next notice triggers it again.
     NoInterest {
-        /// Which service.
+        /// The service.
         #[serde(with = "brief")]
         data_info_id: DataInfoId,
     },
 }
 
 impl ToData {
-    /// Whose owner is told.
+    /// Returns the service that the message is about.
     pub fn data_info_id(&self) -> &DataInfoId {
         match self {
             Self::Put { data_info_id, .. }
@@ -68,86 +68,93 @@ impl ToData {
     }
 }
 
-/// A session takes back what it says of one registration id. Its word on that is final, as all it says is one stream; what other sessions
-/// say of the id stays, as far as the order left behind does not forbid it.
+/// A session's withdrawal of its claim to one registration id.
+///
+/// It is final for that session, whose messages form one ordered stream. Other sessions' claims to
+/// the id remain, unless the tombstone supersedes them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Removal {
-    /// The connection that ended, or asked.
+    /// The connection that closed or unregistered.
     pub holder: Holder,
-    /// The highest order removed: no lower version is shown again, nor what comes later and is older by both clocks.
+    /// The highest precedence removed. It supersedes lower versions, and claims that arrive later
+    /// but are older by both clocks.
     pub order: Order,
-    /// Its connection ended and the client may be on its way back: not so where client or operator said that it goes.
+    /// Whether the connection closed and the client may reconnect. False if the client or an
+    /// operator requested the removal.
     pub may_return: bool,
-    /// What the session says of the id from here on, if another of its connections claims it.
+    /// The session's remaining claim, if another of its connections has the same id.
     pub successor: Option<Arc<Publisher>>,
 }
 
-/// Why an owner does not show what it was told.
+/// Why an owner does not list a publisher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Denial {
-    /// A removal of this order forbids it. It is kept unseen.
+    /// A removal with this precedence supersedes the claim. The claim is stored but hidden.
     Removed(Order),
-    /// There is no room for it. Nothing of it is kept: what was shown before still is.
+    /// A limit is reached. The claim is not stored, and any previous claim stays visible.
     NoRoom(Bound),
 }
 
-/// A bound of an owner that a registration would cross.
+/// An owner's limit that a registration would exceed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Bound {
-    /// The list of the service would take more than so many bytes.
+    /// The service's list would become too large.
     List {
-        /// What it may take.
+        /// The list size limit.
         bytes_max: usize,
     },
-    /// The publisher alone would take more than the list may.
+    /// The publisher alone exceeds the list size limit.
     OneInList {
-        /// What the list may take.
+        /// The list size limit.
         bytes_max: usize,
     },
-    /// The service has publishers in as many zones as it may.
+    /// The service has publishers in the maximum number of zones.
     Zones,
-    /// What awaits its client after a restart and what is there already take all that the node may keep.
+    /// Stored publishers and restored publishers that await their clients use the node's whole
+    /// budget.
     Memory {
-        /// What it may keep.
+        /// The node's memory budget in bytes.
         limit: usize,
     },
 }
 
-/// From an owner shard to a session home core.
+/// A message from an owner shard to a session's home core.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ToSession {
-    /// The change with this token counts, or is refused. Lost: the session asks again by resending.
+    /// The change with this token was applied or refused. If this is lost, the session resends the
+    /// change.
     Done {
-        /// The session's mark.
+        /// The token of the change.
         token: Token,
-        /// Why what was registered is not shown, if it is not.
+        /// Why the publisher is not listed, if it is not.
         refused: Option<Denial>,
     },
-    /// The datum changed. Lost: the next notice does not fit and the session asks for the whole.
+    /// The datum changed. If this is lost, the next notice shows a gap and the session requests a
+    /// snapshot.
     Notice {
-        /// Which service.
+        /// The service.
         #[serde(with = "brief")]
         data_info_id: DataInfoId,
-        /// The version this change starts from.
+        /// The version before the changes.
         from: DatumVersion,
-        /// The version it leads to.
+        /// The version after the changes.
         to: DatumVersion,
-        /// What changed, in order.
+        /// The changes, in order.
         changes: Arc<[Change]>,
     },
-    /// The whole datum; the answer to `Interest`.
+    /// The whole datum, in response to `Interest`.
     Snapshot {
-        /// Which service.
+        /// The service.
         #[serde(with = "brief")]
         data_info_id: DataInfoId,
-        /// Its version; `NOTHING_KNOWN` for a service that never was.
+        /// The datum's version, or `NOTHING_KNOWN` for an unknown service.
         version: DatumVersion,
-        /// Everybody who publishes it.
+        /// All publishers of the service.
         publishers: Vec<Arc<Publisher>>,
     },
-    /// The session holds the newest version; the other answer to `Interest`.
+    /// The response to `Interest` when the session already has the latest version.
     Unchanged {
-        /// Which service.
+        /// The service.
         #[serde(with = "brief")]
         data_info_id: DataInfoId,
         /// The version both hold.
@@ -156,12 +163,12 @@ pub enum ToSession {
 }
 
 impl ToSession {
-    /// Whether it tells of a change.
+    /// Returns whether this is a change notice.
     pub fn is_notice(&self) -> bool {
         matches!(self, Self::Notice { .. })
     }
 
-    /// Which service it is about, if it is about one.
+    /// Returns the service that the message is about, if any.
     pub fn data_info_id(&self) -> Option<&DataInfoId> {
         match self {
             Self::Done { .. } => None,
@@ -175,8 +182,8 @@ impl ToSession {
 /// One difference between two versions of a datum.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Change {
-    /// Registered, or registered differently.
+    /// A publisher was added or changed.
     Put(Arc<Publisher>),
-    /// Gone.
+    /// A publisher was removed.
     Removed(RegisterId),
 }

@@ -1,38 +1,40 @@
-//! What a node does with what another says about a slot: takes it, drops it, says that the sender is behind, or waits until it knows more itself.
+//! Fencing of peer messages: accept, drop, refuse as stale, or hold until a newer slot table
+//! arrives.
 //!
-//! Judged by the slot's counter and by who is alive in the receiver's table. The epoch only tells which of the two is behind: most tables change
-//! nothing about a slot, and whoever refused by epoch what was said in between would leave subscribers stale for ever.
+//! The decision uses the slot's epoch and the incarnations in the receiver's table. The table
+//! version only shows which side is behind. Most tables do not change a given slot, so refusing
+//! messages by table version would leave subscribers stale forever.
 
 use crate::cluster::peer_message::{Content, Parcel};
 use crate::cluster::slots::{Row, Table};
 use crate::model::names::{Incarnation, NodeId};
 
-/// What to do with a message.
+/// What to do with a peer message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It counts.
+    /// Process the message.
     Taken,
-    /// It is of no use to anybody: what replaces it is under way.
+    /// Discard the message. A replacement is already on its way.
     Dropped,
-    /// The sender acts on an older table, and needs this one.
+    /// The sender uses an older slot table, and needs the current one.
     Refused,
-    /// It may count once a newer table is known.
+    /// Hold the message. It may be valid under a newer slot table.
     Held,
 }
 
-/// Where a message arrives.
+/// The receiver's state against which peer messages are checked.
 #[derive(Clone, Copy, Debug)]
 pub struct Fence<'a> {
-    /// What is known there.
+    /// The receiver's slot table.
     pub table: &'a Table,
-    /// On this node.
+    /// The receiving node.
     pub me: NodeId,
-    /// The life of its session.
+    /// The incarnation of the receiver's session.
     pub incarnation: Incarnation,
 }
 
 impl Fence<'_> {
-    /// What to do with what this node says.
+    /// Decides what to do with a message from the node `from`.
     pub fn judge(&self, from: NodeId, parcel: &Parcel) -> Verdict {
         let Some(row) = self.table.find_row(parcel.slot) else {
             return Verdict::Dropped;
@@ -66,7 +68,7 @@ impl Fence<'_> {
         }
     }
 
-    /// They are about many slots: of use only where both sides know the same table.
+    /// Digests cover many slots, so they are useful only if both sides have the same table.
     fn about_digests(&self, from: NodeId, parcel: &Parcel) -> Verdict {
         let is_alive = self.table.session(from) == Some(parcel.incarnation);
         if is_alive && parcel.epoch == self.table.epoch() {
@@ -99,7 +101,7 @@ impl Fence<'_> {
     fn about_copy(&self, row: &Row, from: NodeId, parcel: &Parcel) -> Verdict {
         let node = self.table.node(from);
         let is_alive = node.is_some_and(|node| node.incarnation == parcel.incarnation);
-        // The last owner in a planned move waits until the next has all it had.
+        // In a planned move, the previous owner waits until the new owner has all its data.
         let is_mine = parcel.counter == row.counter && row.owner == self.me
             || parcel.counter.next() == row.counter && row.from == Some(self.me);
         self.taken_if(is_alive && is_mine, row, parcel)
@@ -114,7 +116,7 @@ impl Fence<'_> {
         self.taken_if(is_asked && row.is_kept_by(self.me), row, parcel)
     }
 
-    /// What does not count may do so by a newer table.
+    /// Accepts a valid message. An invalid one is held if a newer table could make it valid.
     fn taken_if(&self, counts: bool, row: &Row, parcel: &Parcel) -> Verdict {
         if counts {
             Verdict::Taken
@@ -130,7 +132,7 @@ impl Fence<'_> {
         is_last && row.owner == self.me && row.from == Some(from)
     }
 
-    /// Whether the sender knows a table that is not known here.
+    /// Returns whether the sender has a newer table than the receiver.
     fn is_behind(&self, parcel: &Parcel) -> bool {
         parcel.epoch > self.table.epoch()
     }
@@ -148,13 +150,13 @@ mod tests {
     const ME: NodeId = NodeId(1);
     const OWNER: NodeId = NodeId(2);
     const OTHER: NodeId = NodeId(3);
-    /// What I own, and the first replica of which is `OWNER`.
+    /// A slot that `ME` owns, with `OWNER` as first replica.
     const MINE: Slot = Slot(0);
-    /// What `OWNER` owns and I copy.
+    /// A slot that `OWNER` owns and `ME` replicates.
     const COPIED: Slot = Slot(1);
-    /// What `OWNER` owns and I do not copy.
+    /// A slot that `OWNER` owns and `ME` does not replicate.
     const FOREIGN: Slot = Slot(2);
-    /// What `OTHER` hands over to me.
+    /// A slot that `OTHER` hands over to `ME`.
     const GIVEN: Slot = Slot(3);
     const COUNTER: Counter = Counter(7);
     const OLDER: Counter = Counter(6);

@@ -1,7 +1,7 @@
-//! What nodes say to each other before and around everything else: frames, and the handshake that makes a stranger a peer.
+//! The link protocol between nodes: framing, and the handshake that authenticates a peer.
 //!
-//! Bytes in, bytes and decisions out; sockets, clocks and randomness belong to whoever drives it. A link is dialled by the node that
-//! asks and answered by the node that was dialled.
+//! It takes bytes and returns bytes and decisions; the driver owns sockets, clocks and randomness.
+//! The node that dials a link sends the requests, and the dialed node responds.
 
 mod backoff;
 mod frame;

@@ -1,6 +1,7 @@
-//! What one node says to another about a slot, and what that is judged by.
+//! Messages between nodes about one slot, with the fields that fence them.
 //!
-//! Inside a node nothing is wrapped: a session's home core and the owner's shard of a service are one core there, and learn of a table at once.
+//! Messages within a node need no envelope: a service's home core and its owner shard are the same
+//! core there, and see each slot table at the same time.
 
 mod consistency;
 mod stream;
@@ -17,61 +18,70 @@ use crate::model::version::DatumVersion;
 
 pub use stream::{Heard, Told, Unreadable};
 
-/// One message between two nodes. All that a node says to another about one slot arrives in the order in which it was said.
+/// A message between two nodes. Messages from one node to another about one slot arrive in order.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Parcel {
-    /// The life of the session that speaks or is answered; of copies, and of what was kept, that of the data node that has them.
+    /// The incarnation of the session that sends or receives the message. For replication and
+    /// recovery, that of the data node that holds the replica.
     pub incarnation: Incarnation,
-    /// The sender's table: it refuses nothing, but says who knows the newer one.
+    /// The version of the sender's slot table. It never fences a message, but shows which side is
+    /// behind.
     pub epoch: Epoch,
-    /// Which ownership of the slot, as the sender knows.
+    /// The slot's ownership epoch, as the sender knows it.
     pub counter: Counter,
-    /// What it is about; it goes to the core of this slot.
+    /// The slot. It also selects the receiving core.
     pub slot: Slot,
-    /// What is said.
+    /// The payload.
     pub content: Content,
 }
 
-/// What is said.
+/// The payload of a peer message.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Content {
-    /// By a session to the owner.
+    /// Session to owner: a request.
     ToData(ToData),
-    /// By a session to the owner: all its claims. Lost: the owner asks for it, or finds the difference later.
+    /// Session to owner: all its claims. If lost, the owner requests it again or detects the
+    /// difference later.
     Declare(Declare),
-    /// By a session to the owner of some slots: what it claims there, in sums. Lost: the next follow soon.
+    /// Session to the owner of several slots: digests of its claims. If lost, the next ones follow
+    /// soon.
     Digests(Digests),
-    /// By the owner to a session.
+    /// Owner to session: a response or notice.
     ToSession(ToSession),
-    /// By the owner to a session: it has not declared. Lost: asked again.
+    /// Owner to session: requests a resync. If lost, it is sent again.
     DeclareWanted,
-    /// By the owner to whoever has a copy. Lost: the next does not fit, and the copy begins anew.
+    /// Owner to replica: replicated state. If lost, the next message shows a gap and replication
+    /// restarts.
     ToReplica(ToReplica),
-    /// By whoever has a copy: all up to there is in it. Lost: said again with the next.
+    /// Replica to owner: acknowledges everything up to a position. If lost, the next
+    /// acknowledgement covers it.
     Has {
-        /// Which copy.
+        /// The replication attempt.
         attempt: u64,
-        /// How far it is.
+        /// The position that the replica has reached.
         position: Position,
     },
-    /// By whoever has a copy: something is missing. Lost: said again with the next that does not fit.
+    /// Replica to owner: a message is missing. If lost, it is sent again at the next gap.
     Lost(Lost),
-    /// By the last owner to the next, in a planned move: there is nothing behind this position. Lost: said again after a cut.
+    /// Previous owner to new owner, in a planned move: nothing follows this position. Resent after
+    /// a disconnect.
     Sealed {
-        /// The last that there is.
+        /// The final position.
         position: Position,
     },
-    /// By the owner to whoever had the slot before: what is newer there than this? Lost: asked again.
+    /// Owner to previous replica: requests the lists newer than a version. If lost, it is sent
+    /// again.
     KeptWanted {
-        /// The newest version that the owner has in the slot.
+        /// The owner's highest version in the slot.
         above: DatumVersion,
     },
-    /// By whoever had the slot before, to the owner: the lists that are newer than what it has. Lost: asked for again.
+    /// Previous replica to owner: the lists newer than the owner's. If lost, they are requested
+    /// again.
     Kept(Vec<Shown>),
 }
 
 impl Content {
-    /// Which of the kinds of content that are much alike.
+    /// Returns the class of similar payloads, for delta encoding.
     fn kind(&self) -> usize {
         match self {
             Self::ToData(ToData::Put { .. }) => 0,
@@ -87,7 +97,7 @@ impl Content {
         }
     }
 
-    /// Whether the session of the slot's core is meant; otherwise its shard of the data is.
+    /// Returns whether the receiver is the session of the slot's core, rather than its data shard.
     pub fn is_for_session(&self) -> bool {
         matches!(self, Self::ToSession(_) | Self::DeclareWanted)
     }

@@ -1,7 +1,8 @@
-//! How the owner of a slot keeps copies of it on other nodes: a copy of everything, then each step.
+//! Replication from a slot's owner to its replicas: a snapshot, followed by a stream of entries.
 //!
-//! A step says what there is of one registration, not what happened to it: steps that are read late are newer, and one that is repeated changes
-//! nothing. Their position is counted apart from versions, since some change no list.
+//! An entry holds the current state of one registration, not an operation on it. An entry that is
+//! read late is therefore only newer, and a repeated one has no effect. Positions are counted
+//! separately from versions, since some entries change no list.
 
 use std::sync::Arc;
 
@@ -11,83 +12,83 @@ use crate::model::names::{DataInfoId, RegisterId, brief};
 use crate::model::publisher::{Order, Publisher};
 use crate::model::version::DatumVersion;
 
-/// How many steps an ownership has taken.
+/// The number of entries that a slot's owner has replicated in one epoch.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Position(pub u64);
 
 impl Position {
-    /// That of the step behind this one.
+    /// Returns the next position.
     pub fn next(self) -> Self {
         Self(self.0 + 1)
     }
 }
 
-/// From an owner to a node that has a copy of its slot, or gets one.
+/// A message from a slot's owner to a replica.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ToReplica {
-    /// A part of all there is.
+    /// One part of a snapshot.
     Part {
-        /// How often the owner has begun to copy the slot to this node.
+        /// How often the owner has started replicating the slot to this node.
         attempt: u64,
-        /// Which part. With the first, what the replica had is void.
+        /// The part's index. The first part discards the replica's previous state.
         number: u32,
-        /// What is in it.
+        /// The entries in this part.
         steps: Vec<Step>,
-        /// It is the last: up to this position all is there.
+        /// Set on the last part: the position that the snapshot covers.
         through: Option<Position>,
     },
-    /// What became different between two positions.
+    /// The changes between two positions.
     Steps {
-        /// Of which copy.
+        /// The replication attempt.
         attempt: u64,
-        /// Behind which position.
+        /// The position before these entries.
         after: Position,
-        /// Up to which.
+        /// The position after these entries.
         to: Position,
-        /// What is different.
+        /// The changed entries.
         steps: Vec<Step>,
     },
 }
 
-/// A copy lacks something: it begins anew.
+/// A replica has missed a message, so replication must restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lost {
-    /// Which.
+    /// The replication attempt.
     pub attempt: u64,
 }
 
-/// What there is of one service, or of one of its registrations.
+/// The replicated state of one service, or of one of its registrations.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Step {
-    /// Which service.
+    /// The service.
     #[serde(with = "brief")]
     pub data_info_id: DataInfoId,
-    /// At which version.
+    /// The service's version.
     pub version: DatumVersion,
-    /// Of which registration, if it is about one.
+    /// The registration, if the entry is about one.
     pub registration: Option<CopiedRegistration>,
 }
 
-/// All that there is of one registration id.
+/// The complete replicated state of one registration id.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CopiedRegistration {
-    /// Which.
+    /// The registration id.
     pub register_id: RegisterId,
-    /// The highest order that was removed.
+    /// The highest precedence removed.
     pub tombstone: Option<Order>,
-    /// Who claims it.
+    /// The claims to the id.
     pub claims: Vec<CopiedClaim>,
 }
 
-/// What one session says of it.
+/// One session's claim to a registration id.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CopiedClaim {
     /// The registration.
     pub publisher: Arc<Publisher>,
-    /// What was removed is newer.
+    /// Whether a newer removal supersedes the claim.
     pub is_forbidden: bool,
-    /// Its connection ended, and its client may be on its way back.
+    /// Whether the connection has closed and the client may still reconnect.
     pub is_held: bool,
 }

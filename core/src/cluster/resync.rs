@@ -1,4 +1,4 @@
-//! What a session says to whoever takes a slot over: all that it claims there, and all that it took back lately.
+//! The resync that a session sends to a slot's new owner: all its claims and recent removals.
 
 use std::sync::Arc;
 
@@ -8,24 +8,26 @@ use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::{Order, Publisher};
 use crate::model::version::DatumVersion;
 
-/// Everything that one session has to say about one slot, read when it is sent. What it leaves out, the session does not claim.
+/// One session's complete state for one slot, read at the time of sending. The session has no
+/// claims beyond those listed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Declare {
-    /// What its clients publish.
+    /// The publishers of the session's clients.
     pub claims: Vec<(DataInfoId, Arc<Publisher>)>,
-    /// What they took back, or lost with their connections.
+    /// The publishers that were unregistered or lost with their connections.
     pub removed: Vec<(DataInfoId, RegisterId, Order)>,
-    /// What subscribers here are shown: for an owner that may lack what dead sessions had said.
+    /// The lists visible to the session's subscribers, for an owner that may lack the claims of
+    /// dead sessions.
     pub shown: Vec<Shown>,
 }
 
-/// A list as a session shows it.
+/// A list as a session's subscribers see it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Shown {
-    /// Of which service.
+    /// The service.
     pub data_info_id: DataInfoId,
-    /// At which version.
+    /// The list's version.
     pub version: DatumVersion,
-    /// All that is in it.
+    /// All publishers in the list.
     pub publishers: Vec<Arc<Publisher>>,
 }

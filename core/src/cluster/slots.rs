@@ -1,8 +1,10 @@
-//! Slots: the equal parts into which all dataInfoIds are divided, and the unit that nodes own, copy and hand over.
+//! Slots: the equal partitions of all dataInfoIds, and the unit of ownership, replication and
+//! handoff.
 //!
-//! A dataInfoId's slot is the top bits of its ring hash, the same everywhere and for ever; which node has a slot stands in the table that meta
-//! commits. On a node a slot belongs to core `slot mod cores`, whoever owns it: the owner's shard and the session's home core are one rule, so
-//! on the node that owns a service the two are one core, and a change of cores moves nothing between nodes.
+//! A dataInfoId's slot is the top bits of its ring hash, and never changes. The slot table that
+//! meta commits assigns slots to nodes. Within every node, a slot belongs to core `slot mod cores`.
+//! On the owning node, a service's shard and its session home core are therefore the same core, and
+//! changing the core count moves nothing between nodes.
 
 use std::ops::RangeInclusive;
 
@@ -22,21 +24,24 @@ pub use table::{
     Table,
 };
 
-/// One of the equal parts of all dataInfoIds, counted from 0.
+/// One partition of the dataInfoIds, numbered from 0.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Slot(pub u16);
 
-/// How many slots there are: a power of two, fixed when a cluster begins. Worlds of the simulator have few.
+/// The number of slots: a power of two, fixed when the cluster is bootstrapped. Simulated clusters
+/// use few.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "u16", into = "u16")]
 pub struct SlotCount {
-    /// What is left of a hash by this shift is its slot: the count itself is not looked at on the way of a publish.
+    /// The right shift that turns a hash into its slot. The publish path needs only this, not the
+    /// count.
     shift: u8,
 }
 
-/// What tells the rule by which services belong to cores from every other rule: builds in which it is equal agree on all of them.
+/// Returns a fingerprint of the mapping from services to cores. Builds with the same fingerprint
+/// map all services alike.
 pub fn rule() -> u64 {
     const SAMPLES: u64 = 4_096;
     const CORES: u16 = 3;
@@ -48,25 +53,26 @@ pub fn rule() -> u64 {
 }
 
 impl Slot {
-    /// Its place in a table with one row per slot.
+    /// Returns the index into a table with one row per slot.
     pub fn index(self) -> usize {
         usize::from(self.0)
     }
 
-    /// The core it belongs to on a node of so many, whether the node owns it or only asks.
+    /// Returns the slot's core on a node with this many cores, whether or not the node owns the
+    /// slot.
     pub fn core(self, cores: u16) -> CoreId {
         CoreId(self.0 % cores)
     }
 }
 
 impl SlotCount {
-    /// What every cluster begins with.
+    /// The slot count of a new cluster.
     pub const DEFAULT: Self = Self::new(limits::SLOTS);
 
-    /// So many slots.
+    /// Creates a slot count.
     ///
     /// # Panics
-    /// If it is no power of two of 2 or more: a slot is the top bits of a hash.
+    /// If `count` is not a power of two of 2 or more, since a slot is the top bits of a hash.
     pub const fn new(count: u16) -> Self {
         assert!(count.is_power_of_two() && count > 1);
         Self {
@@ -74,23 +80,23 @@ impl SlotCount {
         }
     }
 
-    /// The number.
+    /// Returns the number of slots.
     pub fn get(self) -> u16 {
         1 << (u64::BITS - u32::from(self.shift))
     }
 
-    /// The slot of the dataInfoIds with this ring hash.
+    /// Returns the slot of a ring hash.
     pub fn slot_of(self, ring_hash: u64) -> Slot {
         Slot((ring_hash >> self.shift) as u16)
     }
 
-    /// The ring hashes that are in a slot.
+    /// Returns the range of ring hashes in a slot.
     pub fn hashes(self, slot: Slot) -> RangeInclusive<u64> {
         let first = u64::from(slot.0) << self.shift;
         first..=first | ((1 << self.shift) - 1)
     }
 
-    /// Every slot, in order.
+    /// Iterates over all slots in order.
     pub fn slots(self) -> impl Iterator<Item = Slot> {
         (0..self.get()).map(Slot)
     }

@@ -1,28 +1,30 @@
-//! Bytes as they differ from those before: what clients publish is mostly alike, whichever the service.
+//! Delta encoding of a byte string against the previous one. Published data is mostly similar, even
+//! across services.
 
 use serde::{Deserialize, Serialize};
 
-/// What makes strings of those before them.
+/// A delta that turns the previous byte string into the next.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Edit<'a> {
-    /// So many bytes at the head are as before.
+    /// The length of the unchanged prefix.
     pub(crate) head: u8,
-    /// And so many at the tail.
+    /// The length of the unchanged suffix.
     pub(crate) tail: u8,
-    /// These are between them.
+    /// The bytes between the prefix and the suffix.
     #[serde(with = "serde_bytes")]
     pub(crate) between: &'a [u8],
 }
 
-/// The bytes that edits start from: those that came last, unless they were many.
+/// The base of the next delta: the previous byte string, unless it was too long.
 #[derive(Debug, Default)]
 pub(crate) struct Before(Vec<u8>);
 
-/// Strings of more bytes are not kept: they would be copied twice, and at most half of a kilobyte can be left out of them.
+/// Longer strings are not retained as a base. They would be copied twice, and a delta can save at
+/// most half a kilobyte.
 pub(crate) const KEPT_MAX: usize = 1 << 10;
 
 impl Before {
-    /// The edit that makes these bytes; the next starts from them.
+    /// Returns the delta to `bytes`, which become the new base.
     #[inline(always)]
     pub(crate) fn edit_to<'a>(&mut self, bytes: &'a [u8]) -> Edit<'a> {
         let Self(before) = self;
@@ -45,7 +47,8 @@ impl Before {
         }
     }
 
-    /// The bytes that this edit makes; none if it speaks of more bytes than there were. The next starts from them.
+    /// Applies a delta and returns the result, which becomes the new base. Returns `None` if the
+    /// delta refers to more bytes than the base has.
     pub(crate) fn apply(&mut self, edit: Edit<'_>) -> Option<&[u8]> {
         let Self(before) = self;
         if before.len() > KEPT_MAX {
@@ -73,18 +76,19 @@ impl Before {
     }
 }
 
-/// The word that these bytes begin with, if so many of them lie within it: it is copied in a fraction of the time that fewer take.
+/// Returns the first word of `bytes` if it covers the needed length. Copying a whole word is much
+/// faster than a variable-length copy.
 #[inline]
 pub(crate) fn word_of(bytes: &[u8], wanted: usize) -> Option<&[u8; STEP]> {
     bytes.first_chunk().filter(|_| wanted <= STEP)
 }
 
-/// How many bytes are the same in both, from the first on.
+/// Returns the length of the common prefix.
 #[inline]
 fn equal_at_head(one: &[u8], other: &[u8]) -> u8 {
     let most = one.len().min(other.len()).min(u8::MAX.into());
     let [one, other] = [one, other].map(|bytes| &bytes[..most]);
-    // A word at a time: the lowest bit in which two differ tells the byte.
+    // Compare a word at a time. The lowest differing bit identifies the byte.
     let [(ones, one_rest), (others, other_rest)] = [one, other].map(<[u8]>::as_chunks::<STEP>);
     for (step, (one, other)) in ones.iter().zip(others).enumerate() {
         if one != other {
@@ -95,7 +99,7 @@ fn equal_at_head(one: &[u8], other: &[u8]) -> u8 {
     (ones.len() * STEP + rest.take_while(|(one, other)| one == other).count()) as u8
 }
 
-/// How many bytes are the same in both, up to the last.
+/// Returns the length of the common suffix.
 #[inline]
 fn equal_at_tail(one: &[u8], other: &[u8]) -> u8 {
     let most = one.len().min(other.len()).min(u8::MAX.into());
@@ -110,7 +114,7 @@ fn equal_at_tail(one: &[u8], other: &[u8]) -> u8 {
     (ones.len() * STEP + rest.take_while(|(one, other)| one == other).count()) as u8
 }
 
-/// The bits in which two words differ, those of the first byte lowest.
+/// Returns the XOR of two words, with the first byte in the lowest bits.
 fn differing(one: &[u8; STEP], other: &[u8; STEP]) -> u128 {
     u128::from_le_bytes(*one) ^ u128::from_le_bytes(*other)
 }

@@ -1,8 +1,9 @@
-//! Hessian values in the 3.x dialect (the draft of Hessian 2): the serialization of every message of the registry.
+//! Hessian in the 3.x dialect (the Hessian 2 draft), which serializes every SOFARegistry message.
 //!
-//! The final Hessian 2 is another dialect with other bytes; no client of the registry speaks it. [`Reader`] is safe
-//! against whatever a peer sends: each size is checked against what is there before anything is kept, nesting and the number
-//! of values are bounded, and a reader that skips keeps the tables of classes, types and references right.
+//! Final Hessian 2 has a different encoding that no registry client uses. [`Reader`] is safe on
+//! untrusted input: each size is checked against the input before anything is stored, and nesting
+//! and the number of values are bounded. Skipping a value keeps the class, type and reference
+//! tables correct.
 
 mod class;
 mod cursor;

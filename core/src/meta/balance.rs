@@ -1,8 +1,9 @@
-//! How many clients each session node should have: as many as the others that serve the same ones.
+//! Balances client connections across the session nodes that serve the same clients.
 //!
-//! A client asks for the list of servers every half a minute, and takes one of them at random when its connection ends. So those that have too few
-//! clients are named to everybody first, each time with one other, for the case that they fail; when all lists are as new, each node closes
-//! so many connections that chance makes it even.
+//! A client refreshes its server list every 30 seconds, and picks a random server when its
+//! connection closes. Underloaded nodes are therefore advertised to all clients first, each time
+//! with one other node as a fallback. Once all clients have the new list, each node closes enough
+//! connections for the random choices to even out the load.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,28 +11,31 @@ use std::time::Duration;
 use crate::machine::Instant;
 use crate::model::names::{Incarnation, NodeId};
 
-/// Rounds that did not make it even are further and further apart, up to this: some clients have but one address to go to.
+/// The maximum interval between rounds. Rounds that fail to even out the load back off, because
+/// some clients know only one address.
 const ROUNDS_APART_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// The session nodes that serve the same clients: in which life, and how many clients each has.
+/// The incarnation and client count of each session node that serves the same clients.
 pub type Census = BTreeMap<NodeId, (Incarnation, u64)>;
 
-/// What one session node does about it.
+/// The balancing state of one session node.
 #[derive(Clone, Debug)]
 pub struct Balance {
     me: NodeId,
-    /// How long it is uneven before clients are given away: by then all have asked for the list anew.
+    /// How long the load must be uneven before clients are shed. By then all have refreshed their
+    /// server list.
     patience: Duration,
-    /// The nodes in question, by which it is known that others came.
+    /// The nodes at the last check, to detect membership changes.
     nodes: Vec<(NodeId, Incarnation)>,
     wanting: BTreeSet<NodeId>,
-    /// Since when it is uneven, or the last round is over.
+    /// When the load became uneven, or when the last round started.
     since: Option<Instant>,
     rounds: u32,
 }
 
 impl Balance {
-    /// Of this node, which gives clients away when it was uneven for so long.
+    /// Creates the state for this node, which sheds clients once the load has been uneven for the
+    /// given time.
     pub fn new(me: NodeId, patience: Duration) -> Self {
         Self {
             me,
@@ -43,12 +47,13 @@ impl Balance {
         }
     }
 
-    /// The nodes that should be named to clients before others: none where it is even.
+    /// Returns the underloaded nodes, which should be advertised first. Empty if the load is even.
     pub fn wanting(&self) -> &BTreeSet<NodeId> {
         &self.wanting
     }
 
-    /// Looks at how it is now. If clients are to be given away, which part of them: of those that were there already when it became uneven.
+    /// Checks the current load. Returns a round if this node should shed clients that connected
+    /// before the load became uneven.
     pub fn look(&mut self, now: Instant, census: &Census) -> Option<Round> {
         // Peers report the counts. The cap keeps the sums below from overflowing.
         let capped = census
@@ -81,17 +86,18 @@ impl Balance {
     }
 }
 
-/// Clients that are to be given away.
+/// A round of shedding clients.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Round {
-    /// Which part of all clients of this node, above 0 and up to 1.
+    /// The fraction of this node's clients to shed, above 0 and at most 1.
     pub part: f64,
-    /// Whoever came since then has moved already.
+    /// How long the load has been uneven. Clients that connected since have already moved.
     pub uneven_for: Duration,
 }
 
-/// Those that have fewest, if any has so many more or fewer than the average that it is not by chance. No more of them than need be: each is sent
-/// as many clients as the first lacks.
+/// Returns the least loaded nodes, if any node deviates from the average by more than chance
+/// explains. It returns as few as possible, since each receives as many clients as the least loaded
+/// one lacks.
 fn wanting(census: &Census) -> BTreeSet<NodeId> {
     let mut nodes: Vec<_> = census.iter().map(|(&id, &(_, it))| (it, id)).collect();
     nodes.sort_unstable();
@@ -104,24 +110,26 @@ fn wanting(census: &Census) -> BTreeSet<NodeId> {
     }
     let lacks = |place: usize| average.saturating_sub(nodes[place].0);
     let are_enough = |&few: &usize| {
-        // The others share as many among them. What they lack beyond that, these get too much.
+        // The other nodes share the same number among them. Whatever they lack beyond that, these
+        // nodes receive in excess.
         let share = lacks(0) / (nodes.len() - few) as u64;
         let unserved = |place| lacks(place).saturating_sub(share);
         let too_much = (few..nodes.len()).map(unserved).sum::<u64>() / (few as u64 + 1);
-        // Chance comes on top of it, and both together must not make another round.
+        // Random variation adds to this error, and the sum must not trigger another round.
         unserved(few).max(too_much) <= by_chance / 8
     };
     let few = (1..nodes.len()).find(are_enough).unwrap_or(0);
     nodes[..few].iter().map(|&(_, id)| id).collect()
 }
 
-/// Which part of its clients a node gives away. Each goes to one of those that want clients, or with the same chance to one of the others.
+/// Returns the fraction of its clients that a node sheds. A client goes to each underloaded node,
+/// or to the other nodes as a group, with equal probability.
 fn surplus(census: &Census, wanting: &BTreeSet<NodeId>, me: NodeId) -> Option<f64> {
     let clients = || census.values().map(|&(_, clients)| clients);
     let (mine, fewest) = (census.get(&me)?.1 as f64, clients().min()? as f64);
     let average = clients().sum::<u64>() as f64 / census.len() as f64;
     let given = if wanting.contains(&me) {
-        // It is sent as many as the one that has fewest.
+        // This node receives as many clients as the least loaded one.
         mine - fewest
     } else {
         mine - average + (average - fewest) / (census.len() - wanting.len()) as f64
@@ -144,7 +152,7 @@ mod tests {
         Instant::default() + Duration::from_secs(seconds)
     }
 
-    /// What each node has after one round, as clients choose, spread as evenly as chance does on the average.
+    /// Returns each node's expected client count after one round.
     fn after_a_round(clients: &[u64]) -> Vec<u64> {
         let before = census(clients);
         let wanting = wanting(&before);
@@ -175,10 +183,10 @@ mod tests {
                 1_000, 1_000, 1_000, 1_000, 1_000, 1_000, 1_000, 1_000, 1_000, 0,
             ],
             &[6_000, 0, 0, 0],
-            // One is a little below the average, as after restarts in order.
+            // One node is slightly below the average, as after a rolling restart.
             &[4_200, 1_800, 0],
             &[1_100, 1_100, 1_100, 1_100, 1_100, 1_100, 1_000, 400, 0],
-            // What each of many lacks is as little as by chance, and all of it together is not.
+            // Each of many nodes lacks no more than chance explains, but the total does.
             &[[3_970].as_slice(), &[970; 99]].concat(),
         ] {
             let average = clients.iter().sum::<u64>() / clients.len() as u64;
@@ -234,7 +242,7 @@ mod tests {
         assert_eq!(round.uneven_for, PATIENCE);
         assert!((0.6..0.7).contains(&round.part), "{round:?}");
 
-        // As if none of them could go elsewhere.
+        // Behave as if no client could move.
         assert_eq!(balance.look(at(149), &uneven), None);
         assert!(balance.look(at(150), &uneven).is_some());
         assert_eq!(balance.look(at(150 + 479), &uneven), None);

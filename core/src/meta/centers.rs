@@ -1,60 +1,65 @@
-//! Other data centers, as operators name them. What they say is among all else that they set: durable, the same on all nodes, and in their backups.
+//! The other data centers that operators have configured. They are part of the admin settings, so
+//! they are durable, the same on all nodes, and included in backups.
 //!
 //! ```text
-//! center one                                          center two
-//! subscriber of scope global ◀── session node ◀── push ── session node ◀── owner ◀── publisher
-//!                                    a client there, as any application is
+//! data center one                                       data center two
+//! global subscriber ◀── session node ◀── push ── session node ◀── owner ◀── publisher
+//!                       (an ordinary client of data center two)
 //! ```
 //!
-//! A center knows nothing of the slots and tables of another: its session nodes subscribe there to what their own clients want. So a center that
-//! is cut off stays as it was told last, and what goes wrong there touches no list of this one.
+//! A data center knows nothing of another's slots and tables. Its session nodes subscribe there to
+//! the services that their own clients need. An unreachable data center's last lists are therefore
+//! still served, and its failures do not affect local lists.
 
 use std::sync::Arc;
 
 use crate::meta::MetaState;
 use crate::model::names::{DataInfoId, Name};
 
-/// The group of all of them among the stored values.
+/// The group under which data centers are stored in the admin settings.
 const STORED: &str = "DATA_CENTER";
-/// What stands before the address of a node that tells who takes clients there: with the second, it and they are spoken to with TLS.
+/// The URL prefixes of a discovery address. With `https://`, both the discovery node and the
+/// servers that it lists are reached over TLS.
 pub const DISCOVERY: [&str; 2] = ["http://", "https://"];
 
-/// A data center that subscribers of scope global see beside their own.
+/// Another data center, whose publishers are visible to subscribers with global scope.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Center {
-    /// What clients are told that it is called: the segment of its lists.
+    /// The name that clients see as the segment of its lists.
     pub name: Name,
-    /// Where some of its session nodes take clients, each as `host:port`; or which nodes tell that, each as `http://host:port` or with `https://`.
+    /// The client addresses of some of its session nodes, as `host:port`, or discovery addresses,
+    /// as `http://host:port` or `https://host:port`.
     pub servers: Vec<Box<str>>,
 }
 
-/// Whether a server is a node that tells who takes clients.
+/// Returns whether a server address is a discovery address.
 pub fn is_discovery(server: &str) -> bool {
     DISCOVERY.iter().any(|prefix| server.starts_with(prefix))
 }
 
-/// Whether it is spoken to with TLS, and whom it names too.
+/// Returns whether a discovery address, and the servers that it lists, use TLS.
 pub fn speaks_tls(server: &str) -> bool {
     server.starts_with(DISCOVERY[1])
 }
 
 impl Center {
-    /// Where the center of this name is stored.
+    /// Returns the id under which the data center with this name is stored.
     pub fn id(name: &str) -> DataInfoId {
         DataInfoId::new(name, "", STORED)
     }
 
-    /// Whether a stored value is one.
+    /// Returns whether a stored value's id is that of a data center.
     pub fn is_stored_as(id: &DataInfoId) -> bool {
         id.group() == STORED
     }
 
-    /// What is stored there.
+    /// Returns the data center as a stored value.
     pub fn value(&self) -> Arc<str> {
         self.servers.join(",").into()
     }
 
-    /// All that operators have named, by their names: clients are told of them in this order each time.
+    /// Returns all configured data centers, sorted by name so that clients always receive them in
+    /// the same order.
     pub fn all(operators: &MetaState) -> Vec<Self> {
         let stored = operators.all_provided();
         let stored = stored.filter(|(id, _)| Self::is_stored_as(id));

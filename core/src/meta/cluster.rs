@@ -1,7 +1,8 @@
-//! What all meta nodes hold alike: the cluster's name for itself, its nodes, and what operators set.
+//! The state that meta nodes replicate: the cluster's identity, its nodes, the slot table and the
+//! admin settings.
 //!
-//! It changes by commands only, which every holder applies in one order. No command fails in part: it is taken, or refused everywhere for the
-//! same reason.
+//! It changes only through commands, which every node applies in the same order. A command is
+//! atomic: it is either applied, or refused everywhere for the same reason.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,62 +14,64 @@ use crate::cluster::slots::{self, Change, Epoch, NodeState, SlotCount, Table};
 use crate::limits;
 use crate::model::names::{Incarnation, Name, NodeId};
 
-/// A cluster for as long as it lives, whatever it is called: drawn once, by the node that founded it.
+/// The permanent id of a cluster, independent of its name. The bootstrapping node chooses it at
+/// random.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClusterId(pub u64);
 
-/// One change of what the meta nodes hold.
+/// A change to the replicated cluster state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClusterCommand {
-    /// The cluster begins; the first such command counts.
+    /// Bootstraps the cluster. Only the first such command takes effect.
     Founded {
-        /// Which it is.
+        /// The cluster id.
         cluster: ClusterId,
-        /// How many slots it has, for ever.
+        /// The number of slots, which never changes.
         slots: SlotCount,
     },
-    /// A process is there, as a node that was not, or in place of the node's former process.
+    /// Adds a node, or replaces its previous incarnation.
     NodeJoined(Node),
-    /// A process is gone.
+    /// Removes an incarnation that is down.
     NodeLeft {
         /// The node.
         id: NodeId,
-        /// The process: a later one of the same node is not meant.
+        /// The incarnation. A later one of the same node is not affected.
         incarnation: u64,
     },
-    /// Slots change hands, or copies.
+    /// Changes the owners or replicas of slots.
     Slots(Change),
-    /// Operators set something.
+    /// Changes the admin settings.
     Operators(MetaCommand),
-    /// What operators had set on a node while it was alone; taken only where they set nothing yet.
+    /// Imports the admin settings of a standalone node. Accepted only if the cluster has none yet.
     Adopt(Box<MetaState>),
 }
 
-/// A node of the cluster as its present process described it.
+/// A cluster node, as its current incarnation described itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
-    /// Which.
+    /// The node id.
     pub id: NodeId,
-    /// Drawn by its process at its start.
+    /// The random number that the process chose at startup.
     pub incarnation: u64,
-    /// What operators call it.
+    /// The human-readable node name.
     pub name: Name,
-    /// What it does.
+    /// The node's roles.
     pub roles: Roles,
-    /// Where it is reached.
+    /// The node's advertised addresses.
     pub advertised: Advertised,
-    /// Its zone.
+    /// The node's zone.
     pub zone: Name,
-    /// How much of the ring it carries beside the others: its data cores.
+    /// The node's relative share of the slots: its number of data cores.
     pub weight: u16,
-    /// Which version of this program it runs.
+    /// The Rollcall version that the node runs.
     pub version: Name,
-    /// Its process went on with all that its former life had written down, or had all the time.
+    /// Whether this incarnation has the previous one's data, restored from the journal or retained
+    /// in memory.
     pub remembers: bool,
 }
 
 impl Node {
-    /// What its slots need to know of it.
+    /// Returns the node's entry for the slot table.
     fn member(&self) -> slots::Node {
         slots::Node {
             id: self.id,
@@ -81,75 +84,75 @@ impl Node {
     }
 }
 
-/// A command that was taken.
+/// The result of an accepted cluster command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Done {
-    /// Nodes or slots changed, or the cluster began: this is the number of the change.
+    /// The cluster was bootstrapped, or its nodes or slots changed.
     Changed {
-        /// Grows by one with each such change.
+        /// The new state version, which increases by one with each such change.
         epoch: u64,
     },
-    /// It was so already.
+    /// The command had no effect.
     Unchanged,
-    /// Operators set something.
+    /// The admin settings changed.
     Operators(Applied),
-    /// What operators had set on a node alone counts for all.
+    /// A standalone node's admin settings were imported.
     Adopted,
 }
 
-/// Why a command was not taken; everything is as before.
+/// Why a cluster command was refused. The state is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum ClusterRefusal {
-    /// The cluster has begun, as another.
+    /// The cluster was already bootstrapped with another id.
     #[error("the cluster already exists, with id {:016x}", (.0).0)]
     Founded(ClusterId),
-    /// The process was declared gone, or a later one of the node has joined.
+    /// The incarnation was declared down, or a later one has joined.
     #[error("incarnation {incarnation:016x} of this node was already marked as down")]
     Ended {
-        /// Which.
+        /// The ended incarnation.
         incarnation: u64,
     },
-    /// There are as many nodes as may be.
+    /// The maximum number of nodes is reached.
     #[error("the cluster has reached the limit of {limit} nodes")]
     TooManyNodes {
-        /// How many may be.
+        /// The maximum number of nodes.
         limit: usize,
     },
-    /// What the operator wanted cannot be.
+    /// The change to the admin settings was refused.
     #[error(transparent)]
     Operators(Refusal),
-    /// Operators have set something in the cluster: that counts.
+    /// The cluster already has admin settings, which take precedence.
     #[error("the cluster already has admin settings")]
     NotEmpty,
 }
 
-/// What became of a command, the same at every holder.
+/// The result of a command, which is the same on every node.
 pub type Outcome = Result<Done, ClusterRefusal>;
 
-/// All that the meta nodes hold.
+/// The complete replicated state of the meta nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterState {
     founded: Option<Founding>,
     epoch: u64,
     nodes: BTreeMap<NodeId, Node>,
-    /// Who has which slot, since the first data node joined.
+    /// The slot table, once the first data node has joined.
     slots: Option<Table>,
-    /// Processes that are gone, oldest first: none of them is taken for a new one because its word was late.
+    /// Ended incarnations, oldest first, so that a delayed join cannot revive one.
     ended: VecDeque<u64>,
     operators: MetaState,
 }
 
-/// What was drawn once.
+/// The parameters fixed when the cluster was bootstrapped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Founding {
-    /// Which cluster.
+    /// The cluster id.
     pub cluster: ClusterId,
-    /// How many slots it has.
+    /// The number of slots.
     pub slots: SlotCount,
 }
 
 impl ClusterState {
-    /// Takes a command, or says why not.
+    /// Applies a command, or returns why it is refused.
     pub fn apply(&mut self, command: ClusterCommand) -> Outcome {
         match command {
             ClusterCommand::Founded { cluster, slots } => self.found(Founding { cluster, slots }),
@@ -166,28 +169,28 @@ impl ClusterState {
         }
     }
 
-    /// What was drawn when it began; `None` before.
+    /// Returns the bootstrap parameters, or `None` before the cluster is bootstrapped.
     pub fn founding(&self) -> Option<Founding> {
         self.founded
     }
 
-    /// Who has which slot; nothing before a data node has joined.
+    /// Returns the slot table, or `None` before a data node has joined.
     pub fn slots(&self) -> Option<&Table> {
         self.slots.as_ref()
     }
 
-    /// How often nodes or slots changed.
+    /// Returns the state version, which increases whenever nodes or slots change.
     pub fn epoch(&self) -> u64 {
         self.epoch
     }
 
-    /// How often it was begun anew after its meta nodes were lost.
+    /// Returns how often the cluster has been recovered after losing its meta nodes.
     pub fn generation(&self) -> u32 {
         epoch(self.epoch).generation
     }
 
-    /// The cluster begins anew from what this state holds: whatever is said of it from here on is above all that the lost meta nodes may have
-    /// said after this.
+    /// Starts a new generation from this state. Its versions exceed any that the lost meta nodes
+    /// may have issued.
     pub fn begin_anew(&mut self) {
         self.epoch = next_generation(self.epoch);
         if let Some(table) = &mut self.slots {
@@ -195,17 +198,17 @@ impl ClusterState {
         }
     }
 
-    /// The nodes by id.
+    /// Iterates over the nodes in id order.
     pub fn nodes(&self) -> impl Iterator<Item = &Node> {
         self.nodes.values()
     }
 
-    /// One node.
+    /// Returns the node with this id.
     pub fn node(&self, id: NodeId) -> Option<&Node> {
         self.nodes.get(&id)
     }
 
-    /// What operators set.
+    /// Returns the admin settings.
     pub fn operators(&self) -> &MetaState {
         &self.operators
     }
@@ -252,7 +255,7 @@ impl ClusterState {
         Ok(self.changed())
     }
 
-    /// The first data node gets all slots; all others join its table.
+    /// Adds a node to the slot table. The first data node creates the table and owns all slots.
     fn give_slots(&mut self, node: &Node) {
         let epoch = self.next_epoch();
         if let Some(table) = &mut self.slots {
@@ -310,12 +313,13 @@ impl ClusterState {
     }
 }
 
-/// Of a number that grows within a cluster, such as its epochs and the places of its log: the first that no earlier generation has reached.
+/// Returns the first value of the next generation, for a number that increases within a cluster,
+/// such as a state version or a log index.
 pub fn next_generation(number: u64) -> u64 {
     ((number >> u32::BITS) + 1) << u32::BITS
 }
 
-/// The number of a table, whose upper half is the generation.
+/// Converts a state version to a table version. The upper 32 bits are the generation.
 fn epoch(number: u64) -> Epoch {
     let generation = u32::try_from(number >> u32::BITS);
     Epoch {
@@ -487,7 +491,7 @@ mod tests {
         assert_eq!(*state.operators(), *turned(5));
     }
 
-    /// A cluster that has begun.
+    /// Returns a bootstrapped cluster.
     fn founded() -> ClusterState {
         let mut state = ClusterState::default();
         let founded = state.apply(ClusterCommand::Founded {

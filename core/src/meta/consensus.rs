@@ -1,73 +1,78 @@
-//! The seam to whatever puts commands in one order on all meta nodes: Raft in a cluster, a model log in the simulator.
+//! The interface to whatever orders commands across meta nodes: Raft in a cluster, and a model log
+//! in the simulator.
 //!
-//! A machine proposes and is told, in one sequence: what is committed, that its state is to be replaced by a later one, who leads, and what
-//! became of its proposals. Whoever was told the same holds the same state.
+//! A state machine proposes commands and receives one sequence of events: commits, snapshots,
+//! leader changes and the results of its proposals. Nodes that received the same commits have the
+//! same state.
 
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{ClusterCommand, ClusterState, Outcome};
 use crate::model::names::NodeId;
 
-/// A place in the order of commands. Some places hold nothing that a machine is told of.
+/// An index in the command log. Some indexes hold entries that the state machine never sees.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Place(pub u64);
 
-/// One proposal of this process, of which the answer tells the number.
+/// The id of one of this process's proposals, returned with its result.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Proposal(pub u64);
 
-/// Puts commands in one order.
+/// Puts commands in a single order.
 pub trait Consensus {
-    /// Asks for a place for this command, whoever leads. Answered once, by [`Told::Answered`].
+    /// Proposes a command, whichever node is leader. Answered once, by
+    /// [`ConsensusEvent::ProposalResult`].
     fn propose(&mut self, proposal: Proposal, command: ClusterCommand);
 
-    /// What is to be told next, if anything is. To be asked until there is nothing.
+    /// Returns the next event, if any. Call it until it returns `None`.
     fn next(&mut self) -> Option<Told>;
 }
 
-/// What a machine is told, in this sequence.
+/// An event from the consensus layer. Events must be handled in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Told {
-    /// A command has its place, for ever. Places only grow.
+    /// A command is committed at this index. Indexes only increase.
     Committed(Place, ClusterCommand),
-    /// Commands up to here are not told one by one: this is the state after them.
+    /// The state after all commands up to this index, which are not delivered individually.
     Jumped(Place, Box<ClusterState>),
-    /// Who leads has changed, or whether this node does.
+    /// The leader changed, or this node gained or lost leadership.
     Leadership(Leadership),
-    /// What became of a proposal. If it was taken, its command was told before.
+    /// The result of a proposal. If it was committed, its command has already been delivered.
     Answered(Proposal, Result<Outcome, NotCommitted>),
 }
 
-/// Who leads, as far as this node knows.
+/// The leader, as far as this node knows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Leadership {
-    /// Nobody, or nobody whom a majority heard lately: this node if it led.
+    /// There is no leader, or none that a majority has heard from recently. That includes this node
+    /// if it was leader.
     #[default]
     Nobody,
-    /// Another node.
+    /// Another node is leader.
     Follows(NodeId),
-    /// This node, and a majority heard it within the last election time-out. It has applied whatever was committed before its term.
+    /// This node is leader, and a majority has acknowledged it within the last election timeout. It
+    /// has applied everything committed before its term.
     Leads {
-        /// Since which term; grows with each new leader.
+        /// The Raft term, which increases with each new leader.
         term: u64,
     },
 }
 
-/// Why a proposal is not known to have a place.
+/// Why a proposal is not known to be committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum NotCommitted {
-    /// Nobody leads, or nobody who can be reached: it has no place and will get none.
+    /// No leader is reachable. The proposal will never be committed.
     #[error("no Raft leader: a majority of the meta nodes must be up and reachable")]
     NoLeader,
-    /// As many proposals as may be are under way: it has no place and will get none.
+    /// Too many proposals are in flight. The proposal will never be committed.
     #[error("too many commands are in progress; retry later")]
     Busy,
-    /// Whoever took it was lost before it answered: it may have a place, or get one.
+    /// The leader was lost before it responded. The proposal may be committed, now or later.
     #[error("the Raft leader was lost before it responded; the command may still be applied")]
     Unknown,
-    /// This node cannot write its log: it has no place and will get none.
+    /// This node cannot write its log. The proposal will never be committed.
     #[error("this meta node cannot write its Raft log")]
     Broken,
 }

@@ -1,4 +1,5 @@
-//! What is different between two states of the operators' data, for whoever goes from one to the other without the commands between.
+//! The difference between two states of the admin settings, for a node that receives a snapshot
+//! instead of the commands.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -7,17 +8,17 @@ use super::{Effect, MetaState, OffApp, OffClient};
 use crate::model::clients::Clients;
 use crate::model::names::{DataInfoId, Name};
 
-/// What sessions have to do to get from one state to another.
+/// What sessions must do to move from one state of the admin settings to another.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Difference {
-    /// Values whose configurators are to be told.
+    /// The values whose configurators must be notified.
     pub provided: Vec<DataInfoId>,
-    /// What else.
+    /// The other effects.
     pub effects: Vec<Effect>,
 }
 
 impl MetaState {
-    /// What is different in `after`.
+    /// Returns the difference from this state to `after`.
     pub fn difference(&self, after: &Self) -> Difference {
         let mut effects = Vec::new();
         match (self.is_push_stopped(), after.is_push_stopped()) {
@@ -50,7 +51,7 @@ impl MetaState {
     }
 }
 
-/// Values that one holds and the other does not, or in another version.
+/// Returns the ids of the values that were added, removed or changed.
 fn provided(before: &MetaState, after: &MetaState) -> Vec<DataInfoId> {
     let (before, after) = (&before.provided, &after.provided);
     let only_after = after.keys().filter(|id| !before.contains_key(id));
@@ -69,7 +70,7 @@ fn off(state: &MetaState) -> Off<'_> {
         .collect()
 }
 
-/// Those who are off by this side in `after` and are not in `before`.
+/// Returns the clients that have this kind of registration disabled in `after` but not in `before`.
 fn newly(before: &MetaState, after: &MetaState, side: fn(&OffClient) -> bool) -> Clients {
     let was = off(before);
     let is = off(after);

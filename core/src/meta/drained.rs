@@ -1,26 +1,27 @@
-//! Nodes that operators have drained, among all else that they set: one that comes back, because its host was started again, keeps nothing until it
-//! is told to take part.
+//! Drained nodes, stored in the admin settings. A drained node that restarts gets no slots until an
+//! operator enables it again.
 
 use crate::cluster::slots::{Change, NodeState, Table};
 use crate::model::names::{DataInfoId, NodeId};
 
 use super::MetaState;
 
-/// The group of all of them among the stored values.
+/// The group under which drained nodes are stored in the admin settings.
 const STORED: &str = "DRAINED_NODE";
 
-/// Where it is stored that a node is drained.
+/// Returns the id under which a node's drained mark is stored.
 pub fn id(node: NodeId) -> DataInfoId {
     DataInfoId::new(&format!("{:016x}", node.0), "", STORED)
 }
 
-/// Whether operators have drained a node.
+/// Returns whether operators have drained a node.
 pub fn is_drained(operators: &MetaState, node: NodeId) -> bool {
     let stored = operators.provided(&id(node));
     stored.is_some_and(|stored| stored.value.is_some())
 }
 
-/// What to propose as leader before anything else is planned: drained nodes that are back are to keep nothing.
+/// Returns the changes that mark rejoined drained nodes as leaving. The leader proposes them before
+/// any other plan.
 pub fn returned(operators: &MetaState, table: &Table) -> Vec<Change> {
     let nodes = table.nodes().iter();
     let takes_part = nodes.filter(|node| node.roles.data && node.state != NodeState::Leaving);

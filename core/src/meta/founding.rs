@@ -1,8 +1,9 @@
-//! How the meta nodes of a static list become one cluster, without anything being guessed.
+//! Bootstraps one cluster from a static list of meta nodes, without guessing.
 //!
-//! A node that belongs to a cluster goes on with it, whatever the list says. An empty one joins as soon as a listed one belongs to a cluster of
-//! its name. Only if all listed nodes answer, all are empty, and all were given the same name and list, one of them begins a cluster: the one
-//! with the lowest id.
+//! A node that belongs to a cluster stays in it, whatever the list says. An empty node joins as
+//! soon as a listed node belongs to a cluster with its name. A new cluster is created only if all
+//! listed nodes respond, are empty, and have the same name and list. The node with the lowest id
+//! creates it.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,17 +12,17 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::names::{Name, NodeId};
 
-/// What a meta node was given at its start.
+/// The cluster name and meta node list that a node was started with.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Charter {
-    /// What the cluster is called.
+    /// The cluster name.
     pub name: Name,
-    /// The addresses of all meta nodes, sorted: in which sequence they were written does not matter.
+    /// The addresses of all meta nodes, sorted so that their configured order does not matter.
     pub listed: Vec<Name>,
 }
 
 impl Charter {
-    /// A cluster of this name with meta nodes at these addresses.
+    /// Creates the configuration for this cluster name and these meta node addresses.
     pub fn new(name: &str, listed: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
         let sorted: BTreeSet<Name> = listed.into_iter().map(|it| it.as_ref().into()).collect();
         Self {
@@ -31,53 +32,54 @@ impl Charter {
     }
 }
 
-/// What a meta node says of itself when another one asks.
+/// A meta node's response to another node's bootstrap probe.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Introduction {
-    /// Which node it is.
+    /// The node id.
     pub id: NodeId,
-    /// What it was given.
+    /// The node's bootstrap configuration.
     pub charter: Charter,
-    /// Whether it belongs to a cluster: it has a log, or has voted.
+    /// Whether the node belongs to a cluster: it has a log, or has voted.
     pub belongs: bool,
 }
 
-/// What an empty node does next.
+/// The next bootstrap action of an empty node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Begin a cluster of these nodes, in the sequence of the list.
+    /// Create a cluster of these nodes, in list order.
     Found(Vec<NodeId>),
     /// Join the cluster that this node belongs to.
     Join(NodeId),
-    /// Ask again later.
+    /// Probe again later.
     Wait(Waiting),
 }
 
-/// Why it cannot be decided yet.
+/// Why bootstrap has to wait.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Waiting {
-    /// Somebody does not answer: it may belong to a cluster.
+    /// Some nodes do not respond, and may belong to a cluster.
     Silent {
-        /// Where.
+        /// Their addresses.
         addresses: Vec<Name>,
     },
-    /// A node was given something else.
+    /// A node has a different bootstrap configuration.
     Differs {
         /// The address of that node.
         address: Name,
-        /// What it was given.
+        /// That node's configuration.
         charter: Charter,
     },
-    /// One node answers at two addresses: a copied data directory, or one node listed twice.
+    /// One node id responds at two addresses: a data directory was copied, or a node is listed
+    /// twice.
     Twice {
-        /// Which node.
+        /// The node id.
         id: NodeId,
         /// The addresses that lead to it.
         addresses: Vec<Name>,
     },
-    /// This node itself answers at no listed address.
+    /// None of the listed addresses leads to this node.
     NotListed,
-    /// All agree, and another one begins.
+    /// All nodes agree, and another node creates the cluster.
     Founder {
         /// The address of that node.
         address: Name,
@@ -110,7 +112,8 @@ impl fmt::Display for Waiting {
     }
 }
 
-/// What a node does that does not vote yet, with what was answered at each listed address; its own is among them.
+/// Decides the next action of a node that does not vote yet, from the response at each listed
+/// address, including its own.
 pub fn next_step(me: &Introduction, answers: &[Option<Introduction>]) -> Step {
     let present = || answers.iter().flatten();
     let addresses_of = |id: NodeId| {

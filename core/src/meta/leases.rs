@@ -1,6 +1,8 @@
-//! Who is there: each node renews its lease at the leader, and the leader says who has not.
+//! Failure detection: each node renews a lease with the leader, which declares nodes with expired
+//! leases down.
 //!
-//! Only the leader judges, and only by what it saw since it leads: a new one, and one that was late itself, gives everybody time.
+//! Only the leader decides, and only from what it has seen in its own term. A new leader, or one
+//! that was itself delayed, gives every node extra time.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,22 +11,22 @@ use crate::limits::{LEASE, LEASE_LATE, LEASE_RENEW_EVERY};
 use crate::machine::Instant;
 use crate::model::names::NodeId;
 
-/// The leases of all nodes, at the leader.
+/// The leases of all nodes, tracked by the leader.
 #[derive(Debug, Default)]
 pub struct Leases {
-    /// Since which term it leads.
+    /// The term in which this node is leader.
     term: Option<u64>,
-    /// Incarnation, and when it was heard of last.
+    /// Each node's incarnation and last renewal.
     heard: BTreeMap<NodeId, (u64, Instant)>,
     looked_at: Instant,
-    /// Nobody listens any more where these processes were: known also while this node does not lead.
+    /// Incarnations whose address refuses connections. Tracked even while this node is not leader.
     suspected: BTreeMap<NodeId, u64>,
-    /// When processes were said to be gone, for as long as a lease.
+    /// When nodes were declared down, within the last lease period.
     said: VecDeque<Instant>,
 }
 
 impl Leases {
-    /// A process says that it is there.
+    /// Records a lease renewal.
     pub fn renew(&mut self, now: Instant, node: NodeId, incarnation: u64) {
         if let Some(held) = self.heard.get_mut(&node) {
             *held = (incarnation, now);
@@ -32,17 +34,18 @@ impl Leases {
         self.trust(node);
     }
 
-    /// Nobody listens any more where this process was: it is gone, unless it is heard of. Of nodes that are listed.
+    /// Marks a member's incarnation as down unless it renews, because nothing listens at its
+    /// address.
     pub fn suspect(&mut self, node: NodeId, incarnation: u64) {
         self.suspected.insert(node, incarnation);
     }
 
-    /// This node is there.
+    /// Clears the suspicion of a node.
     pub fn trust(&mut self, node: NodeId) {
         self.suspected.remove(&node);
     }
 
-    /// This node does not lead.
+    /// Resets the leases because this node is not leader.
     pub fn follow(&mut self) {
         *self = Self {
             suspected: std::mem::take(&mut self.suspected),
@@ -50,8 +53,9 @@ impl Leases {
         };
     }
 
-    /// Which processes are gone, as a leader of this term may say. At most a third of the nodes, and at least one, in the time of a lease:
-    /// where more are missing it is more likely that this node is cut off.
+    /// Returns the incarnations that the leader of this term may declare down. It returns at most a
+    /// third of the nodes, but at least one, per lease period. If more are missing, this node is
+    /// more likely to be partitioned.
     pub fn judge<'a>(
         &mut self,
         now: Instant,
@@ -65,7 +69,7 @@ impl Leases {
         let late = now.since(self.looked_at).saturating_sub(LEASE_RENEW_EVERY);
         self.looked_at = now;
         if late > LEASE_LATE {
-            // Renewals of that time may be heard yet.
+            // Renewals sent during the delay may still arrive.
             self.heard
                 .values_mut()
                 .for_each(|(_, heard)| *heard = *heard + late);
@@ -129,7 +133,7 @@ mod tests {
         Instant::default() + Duration::from_secs(60) + Duration::from_millis(ms)
     }
 
-    /// Looks every 300 ms, more often than it must, with these nodes renewing each time.
+    /// Checks every 300 ms, more often than required, with these nodes renewing each time.
     fn run(leases: &mut Leases, all: &[Node], ms: std::ops::Range<u64>, renew: &[u64]) -> Vec<u64> {
         let mut gone = Vec::new();
         for now in ms.step_by(300).map(at) {

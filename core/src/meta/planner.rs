@@ -1,6 +1,8 @@
-//! When whoever leads plans the next changes of the slot table, and how long it waits for a node that was lost before others get its copies.
+//! Decides when the leader plans the next slot table changes, and how long it waits before
+//! rebuilding a lost node's replicas.
 //!
-//! Every node that may lead follows all tables, so that a new leader knows as well who is missing since when.
+//! Every node that may become leader tracks all tables, so a new leader also knows which nodes are
+//! missing and since when.
 
 use std::collections::BTreeMap;
 
@@ -10,18 +12,18 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{Incarnation, NodeId};
 
-/// What is planned, and who is missing.
+/// The last plan and the missing nodes.
 #[derive(Debug, Default)]
 pub struct Planner {
-    /// Data nodes of the last table, in which life each.
+    /// The data nodes of the last table, with their incarnations.
     nodes: Vec<(NodeId, Incarnation)>,
-    /// Since when these are the nodes.
+    /// When that set last changed.
     same_since: Instant,
     lost: BTreeMap<NodeId, Instant>,
     last: Option<Plan>,
 }
 
-/// What was planned last.
+/// The inputs and result of the last plan.
 #[derive(Clone, Copy, Debug)]
 struct Plan {
     epoch: Epoch,
@@ -33,7 +35,7 @@ struct Plan {
 }
 
 impl Planner {
-    /// A newer table is known.
+    /// Records a newer slot table.
     pub fn follow(&mut self, now: Instant, table: &Table) {
         let data = table.nodes().iter().filter(|node| node.roles.data);
         let nodes: Vec<_> = data.map(|node| (node.id, node.incarnation)).collect();
@@ -50,8 +52,8 @@ impl Planner {
         }
     }
 
-    /// What to propose as leader, if anything is due: once for each table, and again where it came to nothing. Each slot shall have so many nodes;
-    /// while `is_kept`, it stays where it is all the same.
+    /// Returns the changes that the leader should propose for this replica count: once per table,
+    /// and again if they had no effect. While rebalancing is paused, slots stay where they are.
     pub fn next(
         &mut self,
         now: Instant,
@@ -122,7 +124,7 @@ mod tests {
         }
     }
 
-    /// Each slot with its owner and two copies.
+    /// Returns a table in which each slot has an owner and two replicas.
     fn table() -> Table {
         let nodes: Vec<_> = (1..=4).map(node).collect();
         let wanted = crate::cluster::slots::assigner::found(&nodes, SlotCount::new(16), 3);
@@ -184,7 +186,7 @@ mod tests {
         let epoch = back.epoch().next();
         back.join(node(4), epoch);
         planner.follow(START, &back);
-        // Only that is left to be done.
+        // Only forgetting the previous replicas remains.
         let is_settled = |(_, row): (_, &crate::cluster::slots::Row)| row.is_settled();
         assert!(back.rows().any(is_settled) && plan::settled(&back).is_some());
 

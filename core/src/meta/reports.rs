@@ -1,6 +1,7 @@
-//! What the owners of this node report to meta: said again until a table shows it, or has no place for it any more.
+//! The reports from this node's slot owners to meta, resent until a slot table reflects them or
+//! makes them obsolete.
 //!
-//! An owner says it once; proposals are lost with their leader.
+//! An owner reports only once, and a proposal can be lost with its leader.
 
 use std::collections::BTreeMap;
 
@@ -10,17 +11,18 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::NodeId;
 
-/// What no table has shown yet. Bounded by the slots: the last word on each counts.
+/// The reports that no table reflects yet. Bounded by the slots, since only the latest report for
+/// each is stored.
 #[derive(Debug, Default)]
 pub struct Reports {
     complete: BTreeMap<Slot, Complete>,
     level: BTreeMap<Slot, Level>,
-    /// When all of that was said; nothing if some of it was not.
+    /// When all reports were last proposed, or `None` if some never were.
     said: Option<Instant>,
 }
 
 impl Reports {
-    /// An owner reports something.
+    /// Adds an owner's report.
     pub fn add(&mut self, report: OwnerReport) {
         match report {
             OwnerReport::Complete(complete) => {
@@ -33,7 +35,7 @@ impl Reports {
         self.said = None;
     }
 
-    /// Forgets what this table shows, and what does not fit it, on this node.
+    /// Discards the reports that this table reflects or makes obsolete.
     pub fn follow(&mut self, table: &Table, me: NodeId) {
         self.complete.retain(|&slot, report| {
             let row = table.find_row(slot);
@@ -55,7 +57,7 @@ impl Reports {
         });
     }
 
-    /// What to propose, if anything is due.
+    /// Returns the changes to propose, if any are due.
     pub fn due(&mut self, now: Instant) -> Vec<Change> {
         let is_said = |at: Instant| now.since(at) < limits::REPORTED_AGAIN_AFTER;
         if self.said.is_some_and(is_said) {

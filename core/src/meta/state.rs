@@ -1,4 +1,5 @@
-//! The operators' data as a state machine: a command in, what it means out, the same at every holder.
+//! The admin settings as a deterministic state machine: each command returns its effect on
+//! sessions.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -14,41 +15,42 @@ use crate::limits;
 use crate::model::clients::Clients;
 use crate::model::names::{DataInfoId, Name};
 
-/// All that operators told.
+/// All admin settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MetaState {
     pub(super) provided: BTreeMap<DataInfoId, Provided>,
     provided_bytes: usize,
-    /// Asked before every push, therefore kept beside the stored text.
+    /// Cached beside the stored text, because it is read before every push.
     push_stopped: bool,
     blacklist: Blacklist,
     off: BTreeMap<IpAddr, OffSince>,
     off_version: i64,
     shutdown: bool,
-    /// Last, as it came last: without it these are the bytes of the states before.
+    /// Must stay last: older formats are the same bytes without this field.
     apps_off: BTreeMap<IpAddr, BTreeMap<Name, OffSince>>,
 }
 
 /// A stored value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Provided {
-    /// Only grows.
+    /// The value's version, which only increases.
     pub version: i64,
-    /// `None` after a removal, which keeps its version so that a later value cannot be older.
+    /// `None` after a removal, which retains its version so that a later value cannot be older.
     pub value: Option<Arc<str>>,
 }
 
-/// A client that is off.
+/// A disabled client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffSince {
-    /// The client and what of it is off.
+    /// The address, and which registrations are disabled.
     pub client: OffClient,
-    /// The version of the list when it was put there.
+    /// The list's version when the client was added.
     pub version: i64,
 }
 
 impl MetaState {
-    /// Takes a command, or says why not. Whoever proposed it wants the result; whoever follows acts on the effect.
+    /// Applies a command, or returns why it is refused. The proposer needs the result, and every
+    /// node acts on the effect.
     pub fn apply(&mut self, command: MetaCommand) -> Result<Applied, Refusal> {
         match command {
             MetaCommand::Put {
@@ -87,28 +89,29 @@ impl MetaState {
         }
     }
 
-    /// Whether nothing may be pushed.
+    /// Returns whether pushes are stopped.
     pub fn is_push_stopped(&self) -> bool {
         self.push_stopped
     }
 
-    /// Whether publishers stay whose sessions are gone, or whose clients did not come back, for as long as operators say.
+    /// Returns whether operators have paused the expiry of publishers whose sessions or clients are
+    /// gone.
     pub fn holds_graces(&self) -> bool {
         self.switch(Switch::DatumExpire) == Some(false)
     }
 
-    /// Whether slots stay where they are.
+    /// Returns whether operators have paused rebalancing.
     pub fn are_slots_kept(&self) -> bool {
         self.switch(Switch::SlotMoves) == Some(false)
     }
 
-    /// On how many nodes each service is kept, if operators said so while the cluster ran.
+    /// Returns the number of nodes that store each service, if operators set it at runtime.
     pub fn copies(&self) -> Option<u8> {
         let held = self.provided.get(&copies_id())?;
         held.value.as_deref()?.parse().ok()
     }
 
-    /// Whether a client's publishers, or subscribers, are refused.
+    /// Returns whether a client's publishers, or subscribers, are refused.
     pub fn is_blacklisted(&self, side: Side, ip: IpAddr) -> bool {
         let list = match side {
             Side::Publisher => &self.blacklist.publishers,
@@ -117,7 +120,7 @@ impl MetaState {
         !list.is_empty() && list.contains(&ip.to_canonical())
     }
 
-    /// Whether an operator took this side of a client of this application off.
+    /// Returns whether this kind of registration is disabled for a client of this application.
     pub fn is_client_off(&self, side: Side, ip: IpAddr, app: &str) -> bool {
         if self.off.is_empty() && self.apps_off.is_empty() {
             return false;
@@ -132,33 +135,33 @@ impl MetaState {
         })
     }
 
-    /// The value stored under an id, or its removal; `None` if there never was one.
+    /// Returns the value stored under an id, or its removal. Returns `None` if there never was one.
     pub fn provided(&self, data_info_id: &DataInfoId) -> Option<&Provided> {
         self.provided.get(data_info_id)
     }
 
-    /// All values and removals by their ids.
+    /// Iterates over all values and removals, in id order.
     pub fn all_provided(&self) -> impl Iterator<Item = (&DataInfoId, &Provided)> {
         self.provided.iter()
     }
 
-    /// How a switch was turned; `None` if it never was.
+    /// Returns a switch's position, or `None` if it was never set.
     pub fn switch(&self, switch: Switch) -> Option<bool> {
         let provided = self.provided.get(&switch.data_info_id())?;
         provided.value.as_deref().map(|value| value == ON)
     }
 
-    /// The blacklist.
+    /// Returns the blacklist.
     pub fn blacklist(&self) -> &Blacklist {
         &self.blacklist
     }
 
-    /// The addresses whose clients are off.
+    /// Iterates over the addresses whose clients are disabled.
     pub fn clients_off(&self) -> impl Iterator<Item = &OffSince> {
         self.off.values()
     }
 
-    /// Whether exactly this was taken off.
+    /// Returns whether exactly this entry is disabled.
     pub fn is_off(&self, off: &OffApp) -> bool {
         let ip = off.client.ip.to_canonical();
         let held = match &off.app {
@@ -168,17 +171,17 @@ impl MetaState {
         held.is_some_and(|held| held.client == OffClient { ip, ..off.client })
     }
 
-    /// The applications whose clients are off, by address.
+    /// Iterates over the disabled applications, in address order.
     pub fn apps_off(&self) -> impl Iterator<Item = (&Name, &OffSince)> {
         self.apps_off.values().flatten()
     }
 
-    /// How often the clients that are off were changed.
+    /// Returns how often the list of disabled clients has changed.
     pub fn clients_off_version(&self) -> i64 {
         self.off_version
     }
 
-    /// Whether the sessions were asked to stop.
+    /// Returns whether the sessions were asked to stop.
     pub fn is_shutdown_requested(&self) -> bool {
         self.shutdown
     }
@@ -221,7 +224,8 @@ impl MetaState {
                 given: version,
             });
         }
-        // A client drops a value only for a newer version, and operators like to name the version that they remove.
+        // A client drops a value only for a newer version, but operators often pass the version
+        // that they are removing.
         let version = version.max(held.version.saturating_add(1));
         Ok(self.store(data_info_id, version, None, Effect::Nothing))
     }
@@ -291,7 +295,8 @@ impl MetaState {
         self.changed_clients(Effect::ClientsOpened(Clients::at(ips)))
     }
 
-    /// An address that was taken off as a whole stays off: each is taken on as it was taken off.
+    /// An address that was disabled as a whole stays disabled. Enabling must use the same
+    /// parameters as disabling.
     fn take_apps_on(&mut self, apps: Vec<(IpAddr, Name)>) -> Applied {
         for (ip, app) in &apps {
             if let Entry::Occupied(mut entry) = self.apps_off.entry(ip.to_canonical()) {
@@ -330,7 +335,8 @@ impl MetaState {
         })
     }
 
-    /// Stores a value of the registry itself, whose version comes from a clock and so may have to be raised.
+    /// Stores one of the registry's own settings. Its version comes from a clock, and is raised if
+    /// it would not increase.
     fn store_setting(
         &mut self,
         id: DataInfoId,
@@ -368,7 +374,7 @@ impl MetaState {
         }
     }
 
-    /// Whether another `bytes` fit; a removal's memory gives way to a new value.
+    /// Checks that `bytes` more fit. The oldest removal is evicted to make room for a new value.
     fn check_room(&mut self, id: &DataInfoId, bytes: usize) -> Result<(), Refusal> {
         if self.provided_bytes.saturating_add(bytes) > limits::PROVIDED_BYTES_MAX {
             return Err(Refusal::TooManyBytes {
@@ -393,7 +399,7 @@ impl MetaState {
     }
 }
 
-/// The texts of a switch, as 5.4.2 stores them.
+/// The stored values of a switch, as in SOFARegistry 5.4.2.
 const ON: &str = "true";
 const OFF: &str = "false";
 

@@ -11,22 +11,23 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::encoding::hessian::{Text, Writer};
 
-/// An object of class definition 1: in front of each text.
+/// The header of an object of class definition 1, which precedes each string.
 pub(crate) const OBJECT: [u8; 2] = [b'o', 0x91];
 
-/// The same for the same bytes, in this process and build.
+/// Fixed seeds, so that equal bytes have equal hashes within one process and build.
 const HASHER: RandomState = RandomState::with_seeds(1, 2, 3, 4);
 
-/// The texts of one publisher, in its order, with duplicates and nulls.
+/// The strings of one publisher, in their published order, including duplicates and nulls.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Boxes {
-    // Compared in this order: most that differ are told apart without a look at their bytes, which are in no cache any more.
+    // Fields are compared in this order, so most unequal values are told apart without reading
+    // their bytes, which are unlikely to be cached.
     count: u32,
     hash: u32,
     bytes: Box<[u8]>,
 }
 
-/// The form in which they travel.
+/// The serialized form.
 #[derive(Serialize, Deserialize)]
 struct StoredBoxes<'a> {
     count: u32,
@@ -56,7 +57,7 @@ impl Boxes {
     pub(crate) fn new(count: u32, bytes: &[u8]) -> Self {
         Self {
             count,
-            // Of where they come from, which was just read; the copy is on its way to memory that nobody used for long.
+            // Hash the source, which is in the CPU cache; the copy goes to cold memory.
             hash: match bytes {
                 [] => 0,
                 bytes => HASHER.hash_one(bytes) as u32,
@@ -65,50 +66,50 @@ impl Boxes {
         }
     }
 
-    /// How many texts there are.
+    /// Returns the number of strings.
     pub fn count(&self) -> usize {
         self.count as usize
     }
 
-    /// Whether there are none.
+    /// Returns whether there are no strings.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// The boxes as they stand in a list of a message in which `DataBox` is class definition 1.
+    /// Returns the encoded boxes, for a message in which `DataBox` is class definition 1.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// A number that is the same for the same boxes, in this process and build.
+    /// Returns a hash that is equal for equal boxes, within one process and build.
     pub(crate) fn fingerprint(&self) -> u32 {
         self.hash
     }
 
-    /// How many texts there are, as it is stored.
+    /// Returns the number of strings in its stored type.
     pub(crate) fn raw_count(&self) -> u32 {
         self.count
     }
 
-    /// Whether these bytes are so many boxes and nothing else.
+    /// Returns whether `bytes` are exactly `count` encoded boxes.
     pub(crate) fn are_whole(count: u32, bytes: &[u8]) -> bool {
         let mut rest = bytes;
         (0..count).all(|_| split_box(&mut rest).is_some()) && rest.is_empty()
     }
 
-    /// Boxes that [`Self::are_whole`].
+    /// Creates boxes from bytes that passed [`Self::is_valid_encoding`].
     pub(crate) fn from_whole(count: u32, bytes: &[u8]) -> Self {
         debug_assert!(Self::are_whole(count, bytes), "{count} boxes");
         Self::new(count, bytes)
     }
 
-    /// The texts, for the eyes of operators; a box without a text is nothing.
+    /// Iterates over the strings. A box without a string yields `None`.
     pub fn texts(&self) -> impl Iterator<Item = Option<Text<'_>>> {
         let mut rest = &*self.bytes;
         (0..self.count).map_while(move |_| split_box(&mut rest))
     }
 
-    /// The boxes of texts in any UTF-16 units, lone surrogates too.
+    /// Creates boxes from strings of arbitrary UTF-16 units, including lone surrogates.
     pub fn from_utf16<'a>(texts: impl IntoIterator<Item = &'a [u16]>) -> Self {
         Self::written(texts, |writer, text| writer.utf16(text))
     }
@@ -125,7 +126,7 @@ impl Boxes {
     }
 }
 
-/// Takes the first box off: a text, or none.
+/// Splits off the first box, and returns its string if it has one.
 fn split_box<'a>(rest: &mut &'a [u8]) -> Option<Option<Text<'a>>> {
     let data = rest.strip_prefix(&OBJECT)?;
     let (text, behind) = match data.strip_prefix(b"N") {

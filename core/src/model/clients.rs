@@ -1,4 +1,4 @@
-//! Which clients an operator means.
+//! Selects the clients that an admin command applies to.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -7,30 +7,32 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::names::Name;
 
-/// Clients, by what an operator knows of them: whoever fits any of it is meant.
+/// A set of clients, selected by address, application or connection. A client matches if any entry
+/// matches it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Clients {
-    /// All at these addresses.
+    /// Selects every client at these addresses.
     ips: BTreeSet<IpAddr>,
-    /// At each of these addresses, those of these applications.
+    /// Selects the clients of these applications at each address.
     apps: BTreeMap<IpAddr, BTreeSet<Name>>,
-    /// Those with these connections.
+    /// Selects the connections with these remote addresses.
     peers: BTreeSet<SocketAddr>,
 }
 
 impl Clients {
-    /// All at these addresses, whichever way they are written.
+    /// Selects every client at these addresses. IPv4-mapped addresses are normalized.
     pub fn at(ips: impl IntoIterator<Item = IpAddr>) -> Self {
         ips.into_iter().map(|ip| (ip, None)).collect()
     }
 
-    /// Those of these applications, each at its address: one address may be that of many.
+    /// Selects the clients of each application at its address. Several applications may share an
+    /// address.
     pub fn of_apps(apps: impl IntoIterator<Item = (IpAddr, Name)>) -> Self {
         let apps = apps.into_iter();
         apps.map(|(ip, app)| (ip, Some(app))).collect()
     }
 
-    /// Those with these connections, whichever way these are written.
+    /// Selects the connections with these remote addresses. IPv4-mapped addresses are normalized.
     pub fn with(peers: impl IntoIterator<Item = SocketAddr>) -> Self {
         Self {
             peers: peers.into_iter().map(canonical).collect(),
@@ -38,7 +40,7 @@ impl Clients {
         }
     }
 
-    /// These as well.
+    /// Adds the entries of another selector.
     pub fn add(&mut self, mut others: Self) {
         self.ips.append(&mut others.ips);
         self.peers.append(&mut others.peers);
@@ -47,7 +49,7 @@ impl Clients {
         }
     }
 
-    /// Whether one with this connection, of this application, is among them.
+    /// Returns whether the client with this connection and application is selected.
     pub fn have(&self, peer: SocketAddr, app: &str) -> bool {
         let peer = canonical(peer);
         let of_app = || {
@@ -57,26 +59,26 @@ impl Clients {
         self.ips.contains(&peer.ip()) || of_app() || self.peers.contains(&peer)
     }
 
-    /// Whether one with this connection may be among them, of whichever application.
+    /// Returns whether the client with this connection could be selected, for some application.
     pub fn have_some_of(&self, peer: SocketAddr) -> bool {
         let peer = canonical(peer);
         let ip = peer.ip();
         self.ips.contains(&ip) || self.apps.contains_key(&ip) || self.peers.contains(&peer)
     }
 
-    /// Whether nobody is meant.
+    /// Returns whether no client is selected.
     pub fn are_none(&self) -> bool {
         self.ips.is_empty() && self.apps.is_empty() && self.peers.is_empty()
     }
 
-    /// How many are named.
+    /// Returns the number of entries.
     pub fn count(&self) -> usize {
         let apps: usize = self.apps.values().map(BTreeSet::len).sum();
         self.ips.len() + apps + self.peers.len()
     }
 }
 
-/// Of each address all clients, or those of one application.
+/// Selects, for each address, all its clients or those of one application.
 impl FromIterator<(IpAddr, Option<Name>)> for Clients {
     fn from_iter<I: IntoIterator<Item = (IpAddr, Option<Name>)>>(named: I) -> Self {
         let mut clients = Self::default();
@@ -91,7 +93,7 @@ impl FromIterator<(IpAddr, Option<Name>)> for Clients {
     }
 }
 
-/// An IPv4 client of an IPv6 socket is named by its IPv4 address.
+/// Identifies an IPv4 client of an IPv6 socket by its IPv4 address.
 fn canonical(peer: SocketAddr) -> SocketAddr {
     SocketAddr::new(peer.ip().to_canonical(), peer.port())
 }

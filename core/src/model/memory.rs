@@ -1,28 +1,28 @@
-//! What things take in memory, with their places in tables and what the allocator rounds up.
+//! Memory estimates for stored items, including their table entries and allocator rounding.
 //!
-//! Nothing is walked to tell it: counts are multiplied. `rollcall-bench box` holds the sum against what the kernel says, and `docs/architecture/memory.md`
-//! has the parts.
+//! Estimates multiply counts instead of walking the data. `rollcall-bench box` compares their sum
+//! with the kernel's figure, and `docs/architecture/memory.md` lists the parts.
 
 use crate::model::publisher::{Publisher, Publishers};
 
-/// The record of a publisher with the two counts of who shares it, and what its text is rounded up by.
+/// A publisher record, its two reference counts, and the allocator's rounding of its strings.
 const RECORD_BYTES: usize = size_of::<Publisher>() + 16 + 8;
-/// Its place in a list.
+/// A publisher's entry in a list.
 const LISTED_BYTES: usize = 18;
-/// Its places at its session: with its service, and with its connection.
+/// A publisher's entries in its session: one per service and one per connection.
 pub(crate) const DECLARED_BYTES: usize = 76;
-/// That one was removed: in a table that is two thirds full, and in the order of age.
+/// A tombstone's entries in a table that is two-thirds full and in the expiry queue.
 pub(crate) const REMOVAL_BYTES: usize = 160;
-/// A subscriber, its group, and the places of that with service and connection.
+/// A subscriber, its group, and the group's entries per service and per connection.
 pub(crate) const SUBSCRIBER_BYTES: usize = 176;
-/// A service with its name, at owner and session.
+/// A service and its name, at the owner and at the session.
 pub(crate) const SERVICE_BYTES: usize = 450;
-/// What a service takes more at each core that has subscribers of it.
+/// The additional memory for a service on each core that has subscribers to it.
 pub(crate) const TOPIC_BYTES: usize = 200;
-/// And at its home core.
+/// The additional memory for a subscribed service on its home core.
 pub(crate) const WATCHED_BYTES: usize = 2_000;
 
-/// Publishers in lists, counted while they come and go.
+/// Running totals of the publishers in lists.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Stock {
     pub(crate) count: usize,
@@ -30,7 +30,7 @@ pub(crate) struct Stock {
 }
 
 impl Stock {
-    /// One takes the place of another; either may be nobody.
+    /// Accounts for one publisher replacing another. Either may be absent.
     pub(crate) fn replace(&mut self, was: Option<&Publisher>, is: Option<&Publisher>) {
         self.count += usize::from(is.is_some());
         self.count -= usize::from(was.is_some());
@@ -48,12 +48,12 @@ impl Stock {
         self.text_bytes -= list.pushed_bytes();
     }
 
-    /// What their places in the lists take.
+    /// Returns the memory of the publishers' list entries.
     pub(crate) fn listed_bytes(self) -> usize {
         self.count * LISTED_BYTES
     }
 
-    /// What they take themselves.
+    /// Returns the memory of the publisher records.
     pub(crate) fn record_bytes(self) -> usize {
         self.count * RECORD_BYTES + self.text_bytes
     }

@@ -1,4 +1,4 @@
-//! The words of the registry as types: what a service is called, who registered it, on which connection.
+//! Identifiers of services, registrations, nodes, cores and connections.
 
 use std::fmt;
 use std::hash::{BuildHasher, Hash, Hasher};
@@ -15,44 +15,48 @@ pub use address::Address;
 pub use interner::Interner;
 pub use uuid::Uuid;
 
-/// Instance id of a client that names none.
+/// The instance id of a client that does not set one.
 pub const DEFAULT_INSTANCE_ID: &str = "DEFAULT_INSTANCE_ID";
-/// Zone of a publisher or subscriber that names none.
+/// The zone of a publisher or subscriber that does not set one.
 pub const DEFAULT_ZONE: &str = "DEFAULT_ZONE";
-/// Group of a registration that names none.
+/// The group of a registration that does not set one.
 pub const DEFAULT_GROUP: &str = "DEFAULT_GROUP";
-/// The one data center of 5.4.2's pushes and of `availableSegments`; clients compare the two.
+/// The data center name in SOFARegistry 5.4.2's pushes and in `availableSegments`. Clients compare
+/// the two.
 pub const DEFAULT_DATA_CENTER: &str = "DefaultDataCenter";
 
-/// A shared piece of text: zone, application, client version.
+/// A shared immutable string, such as a zone, an application or a client version.
 pub type Name = arcstr::ArcStr;
 
-/// What is published and subscribed to: data id, instance id (tenant) and group.
+/// The identifier of a service: data id, instance id (tenant) and group.
 ///
-/// Three parts, never one text that is split: a data id may itself contain the separator `#@#`.
+/// The parts are never parsed from a joined string, because a data id may itself contain the
+/// separator `#@#`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(from = "StoredParts", into = "StoredParts")]
 pub struct DataInfoId(Arc<DataInfoIdParts>);
 
-/// Drawn anew by each process.
+/// The key for `table_hash`, random for each process.
 static TABLE_KEY: LazyLock<ahash::RandomState> = LazyLock::new(|| {
     let random = |number: usize| std::hash::RandomState::new().hash_one(number);
     let [one, two, three, four] = std::array::from_fn(random);
     ahash::RandomState::with_seeds(one, two, three, four)
 });
 
-/// The three parts one behind the other: one allocation, one comparison. Of instance id and group the defaults are left out, as most have them.
+/// The three parts, concatenated so that they need one allocation and one comparison. A default
+/// instance id or group is omitted, since most ids have them.
 #[derive(Debug, PartialEq, Eq)]
 struct DataInfoIdParts {
     ring_hash: u64,
-    /// What tables find it by. Whoever chooses names can choose a thousand with one `ring_hash`, for everybody knows how that is made.
+    /// The hash for hash tables. `ring_hash` is unsuitable: its algorithm is public, so a client
+    /// could choose a thousand names that collide.
     table_hash: u64,
     data_id_len: u32,
     instance_id_len: u32,
     text: Box<str>,
 }
 
-/// The form in which operators' values are kept.
+/// The serialized form, used for operators' stored values.
 #[derive(Serialize, Deserialize)]
 struct StoredParts {
     ring_hash: u64,
@@ -79,7 +83,7 @@ impl From<DataInfoId> for StoredParts {
 }
 
 impl DataInfoId {
-    /// The id with these parts; blank ones become the registry's defaults (`sofaregistry-wire.md` section 4).
+    /// Creates an id. A blank instance id or group becomes the default, as in SOFARegistry.
     ///
     /// # Panics
     /// If a part is longer than 4 GiB.
@@ -98,12 +102,12 @@ impl DataInfoId {
         }))
     }
 
-    /// The data id, as the application named it.
+    /// Returns the data id, as the application set it.
     pub fn data_id(&self) -> &str {
         &self.0.text[..self.0.data_id_len as usize]
     }
 
-    /// The tenant.
+    /// Returns the instance id (tenant).
     pub fn instance_id(&self) -> &str {
         let behind = &self.0.text[self.0.data_id_len as usize..];
         match &behind[..self.0.instance_id_len as usize] {
@@ -112,7 +116,7 @@ impl DataInfoId {
         }
     }
 
-    /// The group.
+    /// Returns the group.
     pub fn group(&self) -> &str {
         match &self.0.text[(self.0.data_id_len + self.0.instance_id_len) as usize..] {
             "" => DEFAULT_GROUP,
@@ -120,7 +124,7 @@ impl DataInfoId {
         }
     }
 
-    /// Bytes of its three parts.
+    /// Returns the total length of the three parts in bytes.
     #[expect(
         clippy::len_without_is_empty,
         reason = "no id is empty: it has a group"
@@ -134,17 +138,17 @@ impl DataInfoId {
             + left_out(own_group, DEFAULT_GROUP)
     }
 
-    /// Its place on the ring: the same for ever and everywhere.
+    /// Returns the position on the hash ring, which is the same on every node and in every version.
     pub fn ring_hash(&self) -> u64 {
         self.0.ring_hash
     }
 
-    /// How many owners this shared id has; 1 means that only the caller's own copy is left.
+    /// Returns the reference count. It is 1 if only the caller holds the id.
     pub fn owners(&self) -> usize {
         Arc::strong_count(&self.0)
     }
 
-    /// Whether both share one copy.
+    /// Returns whether both ids share one allocation.
     pub fn is_same_copy(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
@@ -196,26 +200,28 @@ impl fmt::Display for DataInfoId {
     }
 }
 
-/// Whether a text has nothing but white space.
+/// Returns whether the text is empty or only whitespace.
 #[inline]
 pub(crate) fn is_blank(text: &str) -> bool {
     text.chars().all(char::is_whitespace)
 }
 
-/// The text, and the default in place of a blank one.
+/// Returns the text, or the default if the text is blank.
 #[inline]
 pub(crate) fn or_default<'a>(text: &'a str, default: &'a str) -> &'a str {
     if is_blank(text) { default } else { text }
 }
 
-/// The text, and nothing in place of the default.
+/// Returns the text, or an empty string if the text equals the default.
 fn unless<'a>(text: &'a str, default: &str) -> &'a str {
     if text == default { "" } else { text }
 }
 
-/// FNV-1a over the three parts with a separator that no UTF-8 text contains, then a finishing mix.
+/// FNV-1a over the three parts, with a separator byte that UTF-8 never contains, followed by a
+/// final mix.
 ///
-/// Specified for ever: nodes of different builds must agree on it. FNV alone leaves the high bits of short keys alike.
+/// This must never change, because nodes of different builds must agree on it. FNV alone leaves the
+/// high bits of short keys similar.
 fn ring_hash(data_id: &str, instance_id: &str, group: &str) -> u64 {
     let parts = [data_id, instance_id, group];
     let bytes = parts.iter().flat_map(|part| part.bytes().chain([0xff]));
@@ -225,14 +231,14 @@ fn ring_hash(data_id: &str, instance_id: &str, group: &str) -> u64 {
     mix(fnv)
 }
 
-/// The finalizer of SplitMix64: every input bit reaches every output bit.
+/// The SplitMix64 finalizer: every input bit affects every output bit.
 pub(crate) fn mix(value: u64) -> u64 {
     let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     value ^ (value >> 31)
 }
 
-/// What [`mix`] made this of.
+/// The inverse of [`mix`].
 pub(crate) fn unmix(mixed: u64) -> u64 {
     let value = mixed ^ (mixed >> 31) ^ (mixed >> 62);
     let value = value.wrapping_mul(0x3196_42b2_d24d_8ec3);
@@ -241,13 +247,14 @@ pub(crate) fn unmix(mixed: u64) -> u64 {
     value ^ (value >> 30) ^ (value >> 60)
 }
 
-/// What a key or a certificate is in the ids of its registrations. Only the nodes know it.
+/// A secret value that ties registration ids to an access key or a certificate. Only the nodes know
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Owner(pub u128);
 
-/// The id a client gives one registration object, for the life of its process.
+/// The id that a client gives one registration for the lifetime of its process.
 ///
-/// All known clients send a canonical UUID, which takes 16 bytes and no allocation here.
+/// All known clients send a canonical UUID, which is stored in 16 bytes without allocation.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum RegisterId {
     /// A lower-case hyphenated UUID.
@@ -257,7 +264,7 @@ pub enum RegisterId {
 }
 
 impl RegisterId {
-    /// The id for this text.
+    /// Creates an id from its text.
     pub fn new(text: &str) -> Self {
         match Uuid::parse(text.as_bytes()) {
             Some(uuid) => Self::Uuid(uuid),
@@ -265,8 +272,8 @@ impl RegisterId {
         }
     }
 
-    /// The id by which nodes know a registration of this owner. Nobody else's is ever the same, whatever its client calls it: so nobody can take it
-    /// back or put another in its place.
+    /// Returns the internal id of this owner's registration. It differs from every other owner's
+    /// ids, whatever ids clients choose, so no other client can remove or replace the registration.
     #[must_use]
     pub fn owned_by(&self, owner: Owner) -> Self {
         match self {
@@ -275,7 +282,7 @@ impl RegisterId {
         }
     }
 
-    /// What its owner calls it.
+    /// Returns the id as the owner's client chose it; the inverse of [`Self::owned_by`].
     #[must_use]
     pub fn as_called_by(&self, owner: Owner) -> Self {
         match self {
@@ -284,18 +291,19 @@ impl RegisterId {
         }
     }
 
-    /// What it is called before those who may not know it: nobody can take a registration back by that.
+    /// Returns a pseudonym for clients that must not learn the id. It cannot be used to remove the
+    /// registration.
     #[must_use]
     pub fn alias(&self) -> Self {
         Self::Text(format!("{:016x}", self.digest()).into())
     }
 
-    /// Whether it is a UUID, as all known clients send.
+    /// Returns whether the id is a UUID, as all known clients send.
     pub fn is_uuid(&self) -> bool {
         matches!(self, Self::Uuid(_))
     }
 
-    /// What comes first of it: of two that differ there, the order is that of these.
+    /// Returns a sort prefix: ids with different prefixes are ordered as their prefixes are.
     pub(crate) fn head(&self) -> u64 {
         match self {
             Self::Uuid(uuid) => uuid.head(),
@@ -303,7 +311,7 @@ impl RegisterId {
         }
     }
 
-    /// A number made of it, the same on all nodes.
+    /// Returns a hash that is the same on all nodes.
     pub(crate) fn digest(&self) -> u64 {
         let word = |chunk: &[u8]| {
             let mut word = [0; 8];
@@ -319,7 +327,7 @@ impl RegisterId {
         }
     }
 
-    /// What its text takes beside the id itself.
+    /// Returns the heap memory of the id's text.
     pub fn text_bytes(&self) -> usize {
         match self {
             Self::Uuid(_) => 0,
@@ -351,58 +359,61 @@ impl fmt::Debug for RegisterId {
     }
 }
 
-/// One data-plane core of this node, counted from 0.
+/// A data core of this node, numbered from 0.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct CoreId(pub u16);
 
 impl CoreId {
-    /// Its place in a table with one entry per core.
+    /// Returns the index into a table with one entry per core.
     pub fn index(self) -> usize {
         usize::from(self.0)
     }
 }
 
-/// One node of the cluster.
+/// The id of a cluster node.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct NodeId(pub u64);
 
-/// One life of a process: a random number that it draws when it starts, and again when it finds that the others took it for dead.
+/// One run of a process: a random number chosen at startup, and again when the node finds that the
+/// cluster declared it down.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Incarnation(pub u64);
 
-/// One core of one node.
+/// The address of one core of one node.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Member {
-    /// Which node.
+    /// The node.
     pub node: NodeId,
-    /// Which of its cores.
+    /// The core on that node.
     pub core: CoreId,
 }
 
-/// One connection, never used again while the process lives: a slot is reused only under the next generation.
+/// The id of a connection. It is unique within a process, because a slot is reused only with the
+/// next generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ConnectId {
     /// The core that owns the socket.
     pub core: CoreId,
-    /// The place in that core's table.
+    /// The index in that core's connection table.
     pub slot: u32,
-    /// How often the place was used before.
+    /// How often the slot was used before.
     pub generation: u32,
 }
 
 impl ConnectId {
-    /// Slots from here on are of connections that do not come through the core's own ring: those of other protocols.
+    /// The first slot of gateway connections: those of other protocols, which do not use the core's
+    /// own network ring.
     pub const FOREIGN_SLOTS: u32 = 1 << 31;
 
-    /// Whether it is one of those.
+    /// Returns whether this is a gateway connection.
     pub fn is_foreign(self) -> bool {
         self.slot >= Self::FOREIGN_SLOTS
     }

@@ -1,6 +1,7 @@
-//! One publisher as everyone holds it, and the set of them that a datum is.
+//! The publisher record, and the set of publishers that forms a datum.
 //!
-//! The record is made once, at the socket's core, and never changed: registration, datum and the session's view share it.
+//! A record is created once, on the core that owns the socket, and is immutable. The registration,
+//! the datum and the session's view share it.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -13,35 +14,41 @@ use crate::model::boxes::Boxes;
 use crate::model::names::{Address, ConnectId, CoreId, Name, NodeId, RegisterId, mix};
 use crate::support::sets::SmallSet;
 
-/// What one takes beside its strings and names: the record, and its places in the tables of session, owner and connection.
+/// The memory of a publisher besides its strings and names: the record, and its entries in the
+/// session's, owner's and connection's tables.
 const OVERHEAD_BYTES: usize = 300;
 
-/// Which of two claims to one registration id is shown where several sessions make one: compared field by field, from the top.
+/// Decides which claim is visible when several sessions claim one registration id. Fields are
+/// compared in declaration order.
 ///
-/// Never by order of arrival: the stamp is given once, when the connection is accepted. Nor by a clock alone, as both may be wrong: a claim that
-/// loses is kept, and takes the place of the winner when that goes.
+/// Arrival order never decides, since the stamp is assigned once, when the connection is accepted.
+/// A clock alone does not decide either, since both clocks may be wrong: the losing claim is
+/// retained, and replaces the winner when the winner is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Order {
-    /// The client's version of the registration: 1, then one more for each change.
+    /// The client's version of the registration. It starts at 1 and increases with each change.
     pub version: i64,
-    /// The client's clock.
+    /// The client's timestamp.
     pub timestamp: i64,
-    /// When the connection was accepted.
+    /// The stamp assigned when the connection was accepted.
     pub stamp: u64,
 }
 
 impl Order {
-    /// What a session goes by among its own connections: the client's clock may have been set back.
+    /// Returns the key that orders claims among one session's connections. It omits the client's
+    /// clock, which may have been set back.
     pub fn on_session(self) -> (i64, u64) {
         (self.version, self.stamp)
     }
 
-    /// Whether a removal of this order forbids a claim of lower version, whenever it came.
+    /// Returns whether a removal with this precedence supersedes a claim because of its lower
+    /// version, whenever the claim arrived.
     pub fn forbids_version_of(self, claim: Self) -> bool {
         claim.version < self.version
     }
 
-    /// The lowest removal that forbids a claim of this order which arrives after it.
+    /// Returns the lowest removal that supersedes a claim with this precedence that arrives after
+    /// it.
     pub fn least_forbidding(self) -> Self {
         Self {
             version: self.version,
@@ -50,27 +57,30 @@ impl Order {
         }
     }
 
-    /// Whether a removal of this order forbids a claim that arrives after it: of the same version only one that is older by both clocks.
+    /// Returns whether a removal with this precedence supersedes a claim that arrives after it. A
+    /// claim of the same version must be older by both clocks.
     pub fn forbids_late(self, claim: Self) -> bool {
         let is_older = claim.timestamp < self.timestamp && claim.stamp < self.stamp;
         self.forbids_version_of(claim) || claim.version == self.version && is_older
     }
 }
 
-/// Whose registration it is: this connection of this node. Packed, so that four bytes do not take the place of eight in each publisher.
+/// The connection that holds a registration. The struct is packed to save four bytes of padding in
+/// each publisher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[repr(Rust, packed(4))]
 pub struct Holder {
     /// The session node.
     pub node: NodeId,
-    /// The random number that node's process drew at its start.
+    /// The incarnation of the session node.
     pub incarnation: u64,
     /// The connection.
     pub connect_id: ConnectId,
 }
 
 impl Holder {
-    /// Of a publisher that was read from a journal and awaits its client: no connection of any session.
+    /// The holder of a publisher that was restored from the journal and awaits its client. It
+    /// matches no connection.
     pub const NOBODY: Self = Self {
         node: NodeId(0),
         incarnation: 0,
@@ -81,42 +91,44 @@ impl Holder {
         },
     };
 
-    /// Of a publisher that a list shows, while nobody living can say who holds it by now.
+    /// The holder of a listed publisher whose connection no live node can identify.
     pub const SOMEBODY: Self = Self {
         incarnation: 1,
         ..Self::NOBODY
     };
 
-    /// Whether both are connections of one session node, in one life of its process.
+    /// Returns whether both connections belong to the same incarnation of one session node.
     pub fn is_of_same_session(self, other: Self) -> bool {
         (self.node, self.incarnation) == (other.node, other.incarnation)
     }
 
-    /// Whether both are connections of one node, in whichever life.
+    /// Returns whether both connections belong to one node, in any incarnation.
     pub fn is_of_same_node(self, other: Self) -> bool {
         let (one, other) = (self.node, other.node);
         one == other
     }
 
-    /// Whether this is no connection of any session.
+    /// Returns whether this is the placeholder holder of a restored publisher.
     pub fn is_nobody(self) -> bool {
         self == Self::NOBODY
     }
 }
 
-/// What one client publishes under one registration id. What most publishers have alike stands behind what differs: so it is said once between
-/// nodes.
+/// The data that one client publishes under one registration id.
+///
+/// Fields that most publishers have in common come last, so that delta encoding between nodes omits
+/// them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Publisher {
     /// The client's id of the registration.
     pub register_id: RegisterId,
-    /// Who declared it.
+    /// The connection that registered it.
     pub holder: Holder,
-    /// What it is newer than.
+    /// Its precedence over other claims to the same id.
     pub order: Order,
     /// The client's address and port.
     pub address: Address,
-    /// When this node took it, in milliseconds since 1970.
+    /// When this node accepted the registration, in Unix milliseconds.
     pub registered_ms: u64,
     /// The published strings, as a push carries them.
     pub boxes: Boxes,
@@ -127,7 +139,7 @@ pub struct Publisher {
 }
 
 impl Publisher {
-    /// The same, as of a connection that was accepted then.
+    /// Returns a clone with another connection stamp.
     #[must_use]
     pub fn restamped(&self, stamp: u64) -> Self {
         Self {
@@ -139,19 +151,20 @@ impl Publisher {
         }
     }
 
-    /// Makes it one that a session declares in this life.
+    /// Sets the holder's incarnation, cloning the record if it is shared.
     pub fn live_anew(self: &mut Arc<Self>, incarnation: u64) {
         if self.holder.incarnation != incarnation {
             Arc::make_mut(self).holder.incarnation = incarnation;
         }
     }
 
-    /// Whether it is known from before a restart, and its client has not come back.
+    /// Returns whether the publisher was restored after a restart and its client has not registered
+    /// again.
     pub fn awaits_client(&self) -> bool {
         self.holder.is_nobody()
     }
 
-    /// A number that is another for every other claim, the same on all nodes.
+    /// Returns a hash of the claim that is the same on all nodes.
     pub fn digest(&self) -> u64 {
         let Order {
             version,
@@ -168,32 +181,34 @@ impl Publisher {
         parts.into_iter().fold(0, |sum, part| mix(sum ^ part))
     }
 
-    /// What its strings take in a push.
+    /// Returns the size of the publisher's strings in a push.
     pub fn pushed_bytes(&self) -> usize {
         self.boxes.bytes().len()
     }
 
-    /// What it takes in memory. Its zone and application count although others may share them: whoever invents some for each has them alone.
+    /// Returns the publisher's memory use. The zone and application count even though they may be
+    /// shared, because a client can invent new ones for each publisher.
     pub fn weight(&self) -> usize {
         let names = self.register_id.text_bytes() + self.zone.len() + self.app.len();
         OVERHEAD_BYTES + names + self.pushed_bytes()
     }
 
-    /// Whether a subscriber could tell the two apart.
+    /// Returns whether the two publishers look identical to a subscriber.
     pub fn shows_the_same_as(&self, other: &Self) -> bool {
         self.zone == other.zone && self.boxes == other.boxes
     }
 }
 
-/// What was there stays.
+/// The existing publisher was retained instead of replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kept;
 
-/// The publishers of one dataInfoId, by zone; the order of both levels is that of the ids, the same on every holder.
+/// The publishers of one dataInfoId, by zone. Zones are sorted by name and publishers by id, so the
+/// order is the same on every node.
 #[derive(Debug, Default)]
 pub struct Publishers {
     zones: SmallVec<[Zone; 1]>,
-    /// What all of them take in a push.
+    /// The total size of the publishers' strings in a push.
     pushed_bytes: usize,
 }
 
@@ -204,7 +219,8 @@ pub struct Zone {
     places: SmallSet<Place>,
 }
 
-/// One publisher. What comes first of its id stands beside it: whoever looks for one looks at hardly any other.
+/// A publisher in a zone. Its id's sort prefix is stored inline, so that a search rarely
+/// dereferences other publishers.
 #[derive(Debug)]
 struct Place {
     head: u64,
@@ -218,9 +234,9 @@ impl Place {
     }
 }
 
-/// What has a place by its registration id.
+/// A value that is sorted by its registration id.
 trait Placed {
-    /// What is looked at first of that, and all of it.
+    /// Returns the id's sort prefix and the full id.
     fn place(&self) -> (u64, &RegisterId);
 }
 
@@ -283,12 +299,12 @@ impl<'a> Borrow<dyn Placed + 'a> for Place {
 }
 
 impl Zone {
-    /// What it is called.
+    /// Returns the zone's name.
     pub fn name(&self) -> &Name {
         &self.name
     }
 
-    /// All of it.
+    /// Iterates over the zone's publishers.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Publisher>> + Clone {
         self.places.iter().map(|place| &place.publisher)
     }
@@ -300,12 +316,12 @@ impl Zone {
 }
 
 impl Publishers {
-    /// The one with this id.
+    /// Returns the publisher with this id.
     pub fn find(&self, register_id: &RegisterId) -> Option<&Arc<Publisher>> {
         self.zones.iter().find_map(|zone| zone.get(register_id))
     }
 
-    /// Puts it in the place of whatever had its id, and returns that.
+    /// Inserts a publisher, and returns the one with the same id that it replaces.
     pub fn put(&mut self, publisher: Arc<Publisher>) -> Option<Arc<Publisher>> {
         match self.put_unless(publisher, |_| false) {
             Ok(replaced) => replaced,
@@ -313,7 +329,7 @@ impl Publishers {
         }
     }
 
-    /// Puts it in the place of whatever had its id, and returns that, unless it is to be kept.
+    /// Like [`Self::put`], but fails if the predicate says to retain the existing publisher.
     pub fn put_unless(
         &mut self,
         publisher: Arc<Publisher>,
@@ -345,7 +361,7 @@ impl Publishers {
         Ok(moved)
     }
 
-    /// Takes the one with this id out; a zone leaves with its last publisher.
+    /// Removes the publisher with this id. A zone is removed with its last publisher.
     pub fn remove(&mut self, register_id: &RegisterId) -> Option<Arc<Publisher>> {
         let mut zones = self.zones.iter_mut().enumerate();
         let (place, removed) = zones.find_map(|(place, zone)| {
@@ -357,44 +373,44 @@ impl Publishers {
             self.zones.remove(place);
         }
         if self.zones.is_empty() {
-            // What was emptied keeps memory.
+            // An emptied vector would retain its allocation.
             self.zones = SmallVec::new();
         }
         Some(removed)
     }
 
-    /// How many there are.
+    /// Returns the number of publishers.
     pub fn len(&self) -> usize {
         self.zones.iter().map(|zone| zone.places.len()).sum()
     }
 
-    /// Whether there is none.
+    /// Returns whether there are no publishers.
     pub fn is_empty(&self) -> bool {
         self.zones.is_empty()
     }
 
-    /// What all of them take in a push.
+    /// Returns the total size of the publishers' strings in a push.
     pub fn pushed_bytes(&self) -> usize {
         self.pushed_bytes
     }
 
-    /// Each zone with its publishers.
+    /// Returns the zones with their publishers.
     pub fn zones(&self) -> &[Zone] {
         &self.zones
     }
 
-    /// The publishers of one zone.
+    /// Returns the publishers of one zone.
     pub fn zone(&self, name: &str) -> Option<&Zone> {
         let place = self.search(name).ok()?;
         Some(&self.zones[place])
     }
 
-    /// Where a zone is, or would be.
+    /// Returns the index of a zone, or the index at which to insert it.
     fn search(&self, name: &str) -> Result<usize, usize> {
         self.zones.binary_search_by(|zone| (*zone.name).cmp(name))
     }
 
-    /// All of them that follow this zone and id.
+    /// Iterates over the publishers that sort after this zone and id.
     pub fn behind(
         &self,
         after: Option<&(Name, RegisterId)>,
@@ -407,7 +423,7 @@ impl Publishers {
         })
     }
 
-    /// All of them.
+    /// Iterates over all publishers.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<Publisher>> {
         self.zones.iter().flat_map(Zone::iter)
     }
@@ -418,7 +434,8 @@ impl FromIterator<Arc<Publisher>> for Publishers {
         let publishers: Vec<_> = publishers.into_iter().collect();
         let mut all = Self::default();
         match publishers.first().map(|first| Name::clone(&first.zone)) {
-            // As most lists are, and a start makes hundreds of thousands.
+            // Fast path: most lists have one zone, and startup builds hundreds of thousands of
+            // them.
             Some(name) if publishers.iter().all(|it| it.zone == name) => {
                 let places = publishers.into_iter().map(Place::of).collect();
                 all.zones.push(Zone { name, places });
@@ -436,7 +453,7 @@ mod tests {
 
     #[test]
     fn millions_of_them_fit_into_a_machine() {
-        // With what an `Arc` adds, the size of its class in memory.
+        // With the `Arc` header, the record exactly fills its allocator size class.
         assert_eq!(size_of::<Publisher>() + 16, 160);
     }
 }

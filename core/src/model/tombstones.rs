@@ -1,4 +1,5 @@
-//! What was removed and how new it was: an older registration that comes late must not revive it.
+//! Records of removed registrations, so that an older registration that arrives late cannot revive
+//! one.
 
 use std::collections::VecDeque;
 
@@ -11,18 +12,20 @@ use crate::support::tables::{Seed, Table};
 
 type Grave = (DataInfoId, RegisterId);
 
-/// Removals of the last minutes, bounded by number and by the bytes of their names (oldest forgotten first).
+/// The removals of the last few minutes, bounded by count and by the size of their names. The
+/// oldest is evicted first.
 #[derive(Debug)]
 pub(crate) struct Tombstones {
     buried: Table<Grave, (Order, Instant)>,
     by_age: VecDeque<Removed>,
-    /// What their names take.
+    /// The total size of the names.
     name_bytes: usize,
-    /// How many were forgotten: the number of the oldest that is left.
+    /// The number of evicted entries, which is also the sequence number of the oldest remaining
+    /// one.
     forgotten: u64,
-    /// How many of those before their time.
+    /// The number of entries evicted before they expired.
     forgotten_early: u64,
-    /// The number of the last removal of each service.
+    /// The sequence number of each service's latest removal.
     last: Table<DataInfoId, u64>,
 }
 
@@ -30,7 +33,7 @@ pub(crate) struct Tombstones {
 struct Removed {
     until: Instant,
     grave: Grave,
-    /// The number of the removal before it of the same service.
+    /// The sequence number of the same service's previous removal.
     before: Option<u64>,
 }
 
@@ -46,7 +49,7 @@ impl Tombstones {
         }
     }
 
-    /// Remembers that what had this order is gone. Gives the highest that went.
+    /// Records a removal with this precedence. Returns the highest precedence removed for the id.
     pub(crate) fn bury(
         &mut self,
         now: Instant,
@@ -77,7 +80,7 @@ impl Tombstones {
         newest
     }
 
-    /// The highest order removed of this id.
+    /// Returns the highest precedence removed for this id.
     pub(crate) fn find(
         &self,
         data_info_id: &DataInfoId,
@@ -90,7 +93,7 @@ impl Tombstones {
         self.buried.get(&grave).map(|&(newest, _)| newest)
     }
 
-    /// The ids of a service that something was removed of, the last first; what was removed again comes once for each time.
+    /// Iterates over a service's removed ids, latest first. An id appears once for each removal.
     pub(crate) fn of(&self, data_info_id: &DataInfoId) -> impl Iterator<Item = &RegisterId> {
         let removed = |number: &u64| {
             let place = number.checked_sub(self.forgotten)?;
@@ -101,7 +104,7 @@ impl Tombstones {
         all.map(|it| &it.grave.1)
     }
 
-    /// All that is remembered, in the order of its last removal.
+    /// Iterates over all tombstones, in the order of their latest removal.
     pub(crate) fn all(&self) -> impl Iterator<Item = (&DataInfoId, &RegisterId, Order)> {
         self.by_age
             .iter()
@@ -111,12 +114,12 @@ impl Tombstones {
             })
     }
 
-    /// What they take in memory, with their names as if nobody else had those.
+    /// Returns the memory use, counting names as if they were not shared.
     pub(crate) fn bytes(&self) -> usize {
         self.by_age.len() * memory::REMOVAL_BYTES + self.name_bytes
     }
 
-    /// How many have made room for later ones.
+    /// Returns the number of tombstones evicted early to make room.
     pub(crate) fn forgotten_early(&self) -> u64 {
         self.forgotten_early
     }
@@ -129,7 +132,7 @@ impl Tombstones {
         while self.next_timeout().is_some_and(|until| until <= now) {
             self.forget_oldest();
         }
-        // What a wave of removals took is given back behind it, in steps that cost less than the wave.
+        // Release the memory of a burst of removals, in steps that cost less than the burst did.
         if self.by_age.capacity() / 8 > self.by_age.len().max(1024) {
             self.by_age.shrink_to(2 * self.by_age.len());
             self.buried.shrink_to(2 * self.buried.len());
@@ -146,7 +149,7 @@ impl Tombstones {
             self.last.remove(&grave.0);
         }
         self.forgotten += 1;
-        // Buried again meanwhile: the later entry forgets it.
+        // If the id was removed again since, the later queue entry evicts it.
         if self
             .buried
             .get(&grave)

@@ -1,68 +1,74 @@
-//! Versions of a datum: strictly growing for ever, in the form that SOFARegistry's clients already hold.
+//! Datum versions: strictly increasing, in the format that SOFARegistry clients already hold.
 //!
-//! `(milliseconds since 2019-01-01 00:00 Beijing) << 15 | sequence` (`sofaregistry-wire.md` 7.4): a client that moves here from
-//! the Java server compares our versions with those it has. The lowest three bits name the ownership that gave the number, so
-//! that two owners of one shard never give the same.
+//! The format is `(milliseconds since 2019-01-01 00:00 Beijing time) << 15 | sequence`, because a
+//! client that migrates from the Java server compares our versions with those it has. The lowest
+//! three bits come from the slot's ownership epoch, so that two owners of one shard never issue the
+//! same version.
 
 use serde::{Deserialize, Serialize};
 
 use crate::limits;
 use crate::machine::Now;
 
-/// 2019-01-01 00:00 in Beijing, in milliseconds since 1970.
+/// 2019-01-01 00:00 Beijing time, in Unix milliseconds.
 const EPOCH_MS: u64 = 1_546_272_000_000;
 const SEQUENCE_BITS: u32 = 15;
 const OWNERSHIP_BITS: u32 = 3;
-/// Nobody has given more than this before the year 4000; what a peer claims beyond it would use the numbers up.
+/// No valid version exceeds this before the year 4000. Accepting a higher one from a peer could
+/// exhaust the version space.
 const HEARD_MAX: u64 = 1 << 61;
-/// Versions ahead of the clock are reserved by so many numbers: those of half a minute.
+/// Versions that run ahead of the clock are reserved in blocks of this many bits: half a minute's
+/// worth.
 const VERSIONS_RESERVED_BITS: u32 = 30;
 const OWNERSHIP_MASK: u64 = (1 << OWNERSHIP_BITS) - 1;
 
-/// The version of a datum: clients accept a list only if its version is above the one they hold.
+/// The version of a datum. Clients accept a list only if its version is higher than the one they
+/// hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct DatumVersion(u64);
 
 impl DatumVersion {
-    /// "Nothing was ever known of this": every client that holds a list ignores it, so a fresh server wipes nobody's.
+    /// The version of a service that the server has never seen. Every client that holds a list
+    /// ignores it, so an empty server cannot wipe a client's list.
     pub const NOTHING_KNOWN: Self = Self(1);
 
-    /// Above all that anybody gives.
+    /// Higher than every issued version.
     pub const MAX: Self = Self(u64::MAX);
 
-    /// The version with this number.
+    /// Creates a version from its number.
     pub const fn new(number: u64) -> Self {
         Self(number)
     }
 
-    /// The number on the wire. Below 2^63 until the year 10,000.
+    /// Returns the number as sent to clients. It stays below 2^63 until the year 10,000.
     pub fn wire(self) -> i64 {
         i64::try_from(self.0).unwrap_or(i64::MAX)
     }
 
-    /// When it was given, in milliseconds since 1970; nothing for those below all that are given by the clock.
+    /// Returns when the version was issued, in Unix milliseconds, or `None` if it is lower than
+    /// every clock-based version.
     pub fn given_ms(self) -> Option<u64> {
         let since = self.0 >> SEQUENCE_BITS;
         (since > 0).then_some(EPOCH_MS + since)
     }
 
-    /// The lowest version above this one.
+    /// Returns the lowest version above this one.
     pub fn successor(self) -> Self {
         Self(self.0.saturating_add(1))
     }
 
-    /// The number.
+    /// Returns the number.
     pub fn number(self) -> u64 {
         self.0
     }
 }
 
-/// Versions that may be given once it is known for good that they may.
+/// A range of versions that may be issued once its limit has been fsynced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reservation {
-    /// The highest of them.
+    /// The highest reserved version.
     pub ceiling: DatumVersion,
-    /// Half of them are given then: time to reserve further ones.
+    /// The midpoint of the range, at which the next range should be reserved.
     pub renew_at: DatumVersion,
 }
 
@@ -70,7 +76,7 @@ fn by_clock(wall_ms: u64) -> u64 {
     wall_ms.saturating_sub(EPOCH_MS) << SEQUENCE_BITS
 }
 
-/// Gives the versions of one shard.
+/// Issues the versions of one shard.
 #[derive(Debug)]
 pub struct VersionClock {
     highest: u64,
@@ -78,7 +84,7 @@ pub struct VersionClock {
 }
 
 impl VersionClock {
-    /// A clock that gives nothing at or below `floor`, on behalf of this ownership epoch.
+    /// Creates a clock that issues only versions above `floor`, for this ownership epoch.
     pub fn new(floor: DatumVersion, ownership: u64) -> Self {
         Self {
             highest: floor.0,
@@ -86,12 +92,14 @@ impl VersionClock {
         }
     }
 
-    /// The next version: above all given before, and near the wall clock unless that has jumped back or is not below `clock_max`.
+    /// Issues a version above all earlier ones. It follows the wall clock, unless that has jumped
+    /// back or has reached `clock_max`.
     pub fn next(&mut self, now: Now, clock_max: DatumVersion) -> DatumVersion {
         self.next_of(self.ownership, now, clock_max)
     }
 
-    /// The next version of this ownership: whoever had the slot before gives none with its lowest bits.
+    /// Issues a version for this ownership epoch. Its lowest bits differ from those of the slot's
+    /// previous owner.
     pub fn next_of(&mut self, ownership: u64, now: Now, clock_max: DatumVersion) -> DatumVersion {
         let by_clock = by_clock(now.wall_ms);
         let by_order = (self.highest | OWNERSHIP_MASK).saturating_add(1);
@@ -104,9 +112,10 @@ impl VersionClock {
         DatumVersion(self.highest)
     }
 
-    /// Reserves versions ahead: none at or below the ceiling counts as new after a restart.
+    /// Reserves versions ahead. After a restart, no version at or below the limit counts as new.
     ///
-    /// By the clock if versions follow it. If they are ahead of it, as after a quick restart, by number.
+    /// The range is based on time if versions follow the clock. If they are ahead of it, as after a
+    /// quick restart, it is a fixed count.
     pub fn reserve(&self, now: Now) -> Reservation {
         let reserved = u64::try_from(limits::VERSIONS_RESERVED.as_millis()).unwrap_or(0);
         let ahead = by_clock(now.wall_ms.saturating_add(reserved));
@@ -118,17 +127,18 @@ impl VersionClock {
         }
     }
 
-    /// Whether further versions should be reserved.
+    /// Returns whether more versions should be reserved.
     pub fn is_at(&self, now: Now, renew_at: DatumVersion) -> bool {
         self.highest >= renew_at.0 || by_clock(now.wall_ms) >= renew_at.0
     }
 
-    /// The highest version given or heard of.
+    /// Returns the highest version issued or observed.
     pub fn highest(&self) -> DatumVersion {
         DatumVersion(self.highest)
     }
 
-    /// Hears of a version given elsewhere: everything given from here on is above it, if it can be one at all.
+    /// Observes a version issued elsewhere. Later versions are higher, unless it is implausibly
+    /// large.
     pub fn raise(&mut self, heard: DatumVersion) {
         self.highest = self.highest.max(heard.0.min(HEARD_MAX));
     }
@@ -189,7 +199,7 @@ mod tests {
             for _ in 0..1_000_000 {
                 assert!(clock.next(at(EPOCH_MS + 1_000_001), renew_at) < renew_at);
             }
-            // After a long rest the clock is far ahead of what is reserved.
+            // After a long idle period, the clock is far ahead of the reserved range.
             let rested = at(EPOCH_MS + 3_600_000);
             assert!(clock.is_at(rested, renew_at));
             for _ in 0..1_000_000 {

@@ -1,8 +1,8 @@
-//! SOFABolt frames, both protocol versions: what travels on every connection between a client and a session.
+//! SOFABolt frames in both protocol versions, as exchanged between clients and session nodes.
 //!
-//! A frame is a fixed header, a class name, an opaque header part and one serialized object; version 2 may end in a
-//! checksum. [`decode`] borrows from the bytes received and allocates nothing; [`Head::begin`] writes straight into the
-//! buffer that will be sent.
+//! A frame has a fixed header, a class name, an opaque header part and one serialized object.
+//! Version 2 may add a checksum. [`decode`] borrows from the received bytes and does not allocate.
+//! [`Head::begin`] writes directly into the send buffer.
 
 mod decode;
 mod error;

@@ -1,8 +1,9 @@
-//! The messages of the registry: what the content of a Bolt frame means.
+//! SOFARegistry messages, which are the content of Bolt frames.
 //!
-//! [`Request`] is what clients ask, the other types are what they are told; each lives in a file with both directions, for
-//! the load generator and the tests speak for clients. Class and field names are those of the Java classes, for they are the wire
-//! format. Fields are found by name, whatever their order; what is unknown is skipped.
+//! [`Request`] is what clients send; the other types are responses and pushes. Each has both an
+//! encoder and a decoder, because the load generator and the tests act as clients. Class and field
+//! names are those of the Java classes, since they are the wire format. Fields are matched by name
+//! in any order, and unknown fields are skipped.
 
 mod acknowledgement;
 mod base_register;

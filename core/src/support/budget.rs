@@ -1,25 +1,27 @@
-//! What the cores of a node may keep together of what clients register: one number for the node, from which each core draws in pieces.
+//! The node-wide memory budget for client registrations, from which each core reserves chunks.
 //!
-//! A core that has drawn asks nobody, so what they share is touched seldom; and any one of them may have all of it.
+//! A core uses its reserved chunks without synchronization, so the shared counters are rarely
+//! touched. Any one core may still use the whole budget.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use crate::limits;
 
-/// The memory that a node has for what clients register.
+/// A node's memory budget for client registrations.
 #[derive(Debug)]
 pub struct Budget {
     limit: usize,
-    /// What all cores have drawn.
+    /// The bytes reserved by all cores.
     drawn: AtomicUsize,
-    /// What publishers from before a restart take that await their clients. Nobody has drawn it.
+    /// The size of the restored publishers that still await their clients. No core has reserved it.
     awaited: AtomicUsize,
-    /// What they took at first, while some are awaited: all of them may come back, though the limit may be lower by now.
+    /// The initial size of the restored publishers, while any are awaited. All of them may return,
+    /// even if the limit has been lowered since.
     replayed: AtomicUsize,
 }
 
-/// What one core has of it.
+/// One core's part of the budget.
 #[derive(Debug)]
 pub struct Share {
     node: Arc<Budget>,
@@ -28,7 +30,7 @@ pub struct Share {
 }
 
 impl Budget {
-    /// So many bytes for all cores.
+    /// Creates a budget of `limit` bytes for all cores.
     pub fn new(limit: usize) -> Arc<Self> {
         Arc::new(Self {
             limit,
@@ -38,12 +40,12 @@ impl Budget {
         })
     }
 
-    /// What all cores may have together.
+    /// Returns the limit for all cores together.
     pub fn limit(&self) -> usize {
         self.limit
     }
 
-    /// A share with nothing in it.
+    /// Creates an empty share.
     pub fn share(self: &Arc<Self>) -> Share {
         Share {
             node: Arc::clone(self),
@@ -52,30 +54,31 @@ impl Budget {
         }
     }
 
-    /// Publishers from before a restart await their clients, and take so much.
+    /// Records restored publishers of this size that await their clients.
     pub(crate) fn await_back(&self, bytes: usize) {
         self.awaited.fetch_add(bytes, Relaxed);
         self.replayed.fetch_add(bytes, Relaxed);
     }
 
-    /// So much of it is back, or gone.
+    /// Records that restored publishers of this size have returned or expired.
     pub(crate) fn settle(&self, bytes: usize) {
         self.awaited.fetch_sub(bytes, Relaxed);
     }
 
-    /// Nothing is awaited any more of what took so much at first.
+    /// Ends the wait for restored publishers that initially had this size.
     pub(crate) fn end_return(&self, bytes: usize) {
         self.replayed.fetch_sub(bytes, Relaxed);
     }
 
-    /// Whether who is new would take the place of somebody who is awaited.
+    /// Returns whether a new registration would use memory needed by an awaited publisher.
     pub(crate) fn is_kept_for_others(&self) -> bool {
         let awaited = self.awaited.load(Relaxed);
         awaited > 0 && self.drawn.load(Relaxed) + awaited > self.limit
     }
 
     fn draw(&self, bytes: usize) -> bool {
-        // Twice what they took: their services weigh too, and some come back under longer names.
+        // Allow twice the restored size: their services use memory too, and some return with longer
+        // names.
         let limit = self.limit.max(2 * self.replayed.load(Relaxed));
         let more = |drawn: usize| drawn.checked_add(bytes).filter(|&sum| sum <= limit);
         self.drawn.fetch_update(Relaxed, Relaxed, more).is_ok()
@@ -89,23 +92,23 @@ impl Default for Share {
 }
 
 impl Share {
-    /// What the node may have.
+    /// Returns the node's limit.
     pub fn limit(&self) -> usize {
         self.node.limit
     }
 
-    /// What this core has used.
+    /// Returns the bytes that this core uses.
     pub fn used(&self) -> usize {
         self.used
     }
 
-    /// Whether so much more may be used.
+    /// Returns whether `bytes` more may be used, reserving them from the node if necessary.
     pub fn has_room(&mut self, bytes: usize) -> bool {
         let missing = (self.used + bytes).saturating_sub(self.drawn);
         if missing == 0 {
             return true;
         }
-        // What the other cores have drawn and not used is little; the last bytes are drawn as they are needed.
+        // Other cores hold little unused memory. Near the limit, reserve only the bytes needed.
         let pieces = missing.next_multiple_of(limits::BUDGET_PIECE_BYTES);
         let drawn = [pieces, missing]
             .into_iter()
@@ -114,7 +117,8 @@ impl Share {
         drawn.is_some()
     }
 
-    /// So much is used from here on in the place of so much. There was room for it, or it cannot be helped.
+    /// Accounts for `bytes` replacing `former`. It never fails: the caller has checked for room, or
+    /// cannot refuse the change.
     pub fn replace(&mut self, former: usize, bytes: usize) {
         self.used = self.used + bytes - former;
         if self.used > self.drawn {
@@ -122,7 +126,7 @@ impl Share {
             self.node.drawn.fetch_add(missing, Relaxed);
             self.drawn = self.used;
         }
-        // One piece stays, so that what comes and goes touches nothing that others use.
+        // Retain one chunk, so that small fluctuations do not touch the shared counter.
         let spare = self.drawn - self.used;
         if spare >= 2 * limits::BUDGET_PIECE_BYTES {
             let returned = spare - limits::BUDGET_PIECE_BYTES;

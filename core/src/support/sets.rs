@@ -1,17 +1,18 @@
-//! Sorted sets of which there are millions, most with few in them.
+//! A compact sorted set. A node has millions of them, most with few items.
 
 use std::borrow::Borrow;
 use std::mem;
 
 use smallvec::SmallVec;
 
-/// As many as are searched and moved as fast in a row as in a tree.
+/// Up to this many items, a vector is as fast to search and update as a tree.
 const RUN_MAX: usize = 128;
 
-/// A sorted set that takes hardly more than what is in it: a tree of one takes as much as one of eleven, and a large one is a third empty.
+/// A sorted set with little memory overhead. A B-tree of one item is as large as one of eleven, and
+/// a large B-tree is one-third empty.
 #[derive(Clone, Debug)]
 pub struct SmallSet<T> {
-    /// In order, none of them empty.
+    /// Sorted, non-empty runs of items.
     runs: SmallVec<[Vec<T>; 1]>,
     len: usize,
 }
@@ -26,24 +27,24 @@ impl<T> Default for SmallSet<T> {
 }
 
 impl<T> SmallSet<T> {
-    /// How many are in it.
+    /// Returns the number of items.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there is none.
+    /// Returns whether the set is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// All of them, in order.
+    /// Iterates over the items in order.
     pub fn iter(&self) -> impl Iterator<Item = &T> + Clone {
         self.runs.iter().flatten()
     }
 }
 
 impl<T: Ord> SmallSet<T> {
-    /// The one that is the same in order.
+    /// Returns the item equal to `key`.
     pub fn get<Q: Ord + ?Sized>(&self, sought: &Q) -> Option<&T>
     where
         T: Borrow<Q>,
@@ -52,7 +53,7 @@ impl<T: Ord> SmallSet<T> {
         place.ok().map(|place| &self.runs[run][place])
     }
 
-    /// The same to be changed, in nothing that its order goes by.
+    /// Returns the item equal to `key`. The caller must not change its sort order.
     pub fn get_mut<Q: Ord + ?Sized>(&mut self, sought: &Q) -> Option<&mut T>
     where
         T: Borrow<Q>,
@@ -61,7 +62,7 @@ impl<T: Ord> SmallSet<T> {
         place.ok().map(|place| &mut self.runs[run][place])
     }
 
-    /// Puts it in the place of the one that is the same in order, and returns that.
+    /// Inserts an item, and returns the equal item that it replaces.
     pub fn replace(&mut self, item: T) -> Option<T> {
         let (run, place) = match self.search(&item) {
             (run, Ok(place)) => return Some(mem::replace(&mut self.runs[run][place], item)),
@@ -84,7 +85,7 @@ impl<T: Ord> SmallSet<T> {
         None
     }
 
-    /// Takes the one out that is the same in order.
+    /// Removes and returns the item equal to `key`.
     pub fn take<Q: Ord + ?Sized>(&mut self, sought: &Q) -> Option<T>
     where
         T: Borrow<Q>,
@@ -101,7 +102,8 @@ impl<T: Ord> SmallSet<T> {
         Some(taken)
     }
 
-    /// Those that come behind this one in order, whether or not it is there; all without one.
+    /// Iterates over the items after `last`, which need not be in the set, or over all items if it
+    /// is `None`.
     pub fn behind<Q: Ord + ?Sized>(&self, last: Option<&Q>) -> impl Iterator<Item = &T>
     where
         T: Borrow<Q>,
@@ -111,7 +113,7 @@ impl<T: Ord> SmallSet<T> {
         self.runs[run..].iter().flatten().skip(passed)
     }
 
-    /// In which run it is or would be, and where there.
+    /// Returns the run that holds or would hold `key`, and the search result within that run.
     #[inline]
     fn search<Q: Ord + ?Sized>(&self, sought: &Q) -> (usize, Result<usize, usize>)
     where
@@ -129,7 +131,7 @@ impl<T: Ord> SmallSet<T> {
 }
 
 impl<T: Ord> FromIterator<T> for SmallSet<T> {
-    /// Few that come in order are taken as they are.
+    /// Uses a short, already sorted input without copying it.
     fn from_iter<I: IntoIterator<Item = T>>(items: I) -> Self {
         let items: Vec<_> = items.into_iter().collect();
         let (mut set, len) = (Self::default(), items.len());
@@ -168,7 +170,7 @@ mod tests {
         for step in 0..20_000_u64 {
             random = crate::model::names::mix(random);
             let item = random % 800;
-            // More come in one half of the time, more go in the other.
+            // Alternate between phases of mostly inserts and mostly removals.
             let goes = random >> 32 & 3 != 0;
             if goes == (step / 1_000 % 2 == 0) {
                 assert_eq!(set.take(&item), expected.take(&item));

@@ -1,24 +1,27 @@
-//! The one kind of hash table in here: seeded when it is made, so that a simulated run repeats exactly.
+//! The only hash map in this crate. It is explicitly seeded, so that a simulated run repeats
+//! exactly.
 //!
-//! Its order must never reach an effect; what has to be walked in order lives in a `BTreeMap` or a `Vec`.
+//! Its iteration order must never influence an effect. Use a `BTreeMap` or a `Vec` where order
+//! matters.
 
 use ahash::RandomState;
 
-/// A hash table with a seed.
+/// A hash map with an explicit seed.
 #[expect(clippy::disallowed_types, reason = "this is where the seed is given")]
 pub type Table<K, V> = std::collections::HashMap<K, V, RandomState>;
 
-/// The seed of a core's tables: random in production, so that no client can aim at one bucket; the run's own in a simulation.
+/// The seed of a core's hash maps. It is random in production, so that clients cannot force
+/// collisions, and fixed by the run in a simulation.
 #[derive(Clone, Copy, Debug)]
 pub struct Seed(pub u64);
 
 impl Seed {
-    /// An empty table.
+    /// Creates an empty map.
     pub fn table<K, V>(self) -> Table<K, V> {
         Table::with_hasher(self.hasher())
     }
 
-    /// What its tables hash with.
+    /// Returns the hasher for this seed.
     pub fn hasher(self) -> RandomState {
         let Self(seed) = self;
         RandomState::with_seeds(seed, !seed, seed.rotate_left(21), seed.rotate_left(42))

@@ -1,17 +1,18 @@
-//! How long to wait before a node is dialled again: ever longer, and not all nodes at the same moment.
+//! Exponential backoff with jitter, so that nodes do not all redial at the same moment.
 
 use std::time::Duration;
 
 use crate::limits::{LINK_RETRY_MAX, LINK_RETRY_MIN};
 
-/// The pauses between tries.
+/// The delays between connection attempts.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Backoff {
     tries: u32,
 }
 
 impl Backoff {
-    /// The next pause: between half of a time that doubles with each try, and all of it. `random` is any number.
+    /// Returns the next delay: between half and all of a time that doubles with each attempt.
+    /// `random` may be any number.
     pub fn pause(&mut self, random: u64) -> Duration {
         let doubled = LINK_RETRY_MIN * 2_u32.saturating_pow(self.tries.min(16));
         self.tries = self.tries.saturating_add(1);
@@ -21,7 +22,7 @@ impl Backoff {
         (half + Duration::from_nanos(jitter)).max(LINK_RETRY_MIN)
     }
 
-    /// The node was reached: the next pause is the shortest again.
+    /// Resets the delay to the minimum after a successful connection.
     pub fn reset(&mut self) {
         self.tries = 0;
     }

@@ -1,70 +1,72 @@
-//! One frame of a link: a head of fixed length, a checksum over all of it, a body whose length is judged before its memory is taken.
+//! Link frames: a fixed header, a checksum, and a body whose length is checked before memory is
+//! allocated.
 //!
 //! ```text
 //!  0  4  length of the body
 //!  4  4  CRC-32 of everything else in the frame
 //!  8  1  protocol version
 //!  9  1  kind
-//! 10  2  topic: who takes it, among requests and notices
+//! 10  2  topic: selects the handler of a request or notice
 //! 12  8  number: pairs a reply with its request
 //! 20  …  body
 //! ```
 //! All numbers are little-endian.
 
-/// Bytes before the body.
+/// The size of the frame header.
 pub const HEAD_BYTES: usize = 20;
 
 /// A frame, borrowed from the buffer it was received in, or about to be encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Frame<'a> {
-    /// The protocol that both sides agreed on; the form of the handshake itself before they did.
+    /// The negotiated protocol version, or the handshake format during the handshake.
     pub version: u8,
-    /// What it is.
+    /// The frame type.
     pub kind: Kind,
-    /// Who takes it at the other side.
+    /// Selects the receiver's handler.
     pub topic: Topic,
-    /// Pairs a reply with its request; each side counts its own requests.
+    /// Pairs a reply with its request. Each side numbers its own requests.
     pub number: u64,
-    /// What is said.
+    /// The payload.
     pub body: &'a [u8],
 }
 
-/// Who takes a request or a notice at the other side.
+/// Selects the receiver's handler for a request or a notice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Topic(pub u16);
 
-/// What a frame is.
+/// The type of a link frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Kind {
-    /// The dialler says who it is.
+    /// The dialer's identity and nonce.
     Hello = 1,
-    /// The dialled side says what must be proved against.
+    /// The dialed node's nonce.
     Challenge = 2,
-    /// The dialler proves that it knows the secret.
+    /// The dialer's proof that it knows the secret.
     Proof = 3,
-    /// The dialled side says who it is, with its own proof.
+    /// The dialed node's identity and proof.
     Welcome = 4,
-    /// The dialler takes the other side for the one it meant.
+    /// The dialer confirms that it reached the expected node.
     Confirm = 5,
-    /// One side will not have the other.
+    /// One side refuses the link.
     Refusal = 6,
-    /// A sign of life.
+    /// A heartbeat.
     Alive = 7,
-    /// Goes on with what the dialler says without end, on its newest link: `number` tells that from former ones.
+    /// Continues the dialer's message stream on its newest link. `number` distinguishes that link
+    /// from earlier ones.
     Stream = 8,
-    /// Wants a reply.
+    /// A request that expects a reply.
     Request = 9,
-    /// Answers a request.
+    /// The reply to a request.
     Reply = 10,
-    /// Nobody takes requests of this topic here, or the one who does has none.
+    /// The receiver has no handler for the topic, or the handler has no reply.
     Unserved = 11,
-    /// Wants no reply.
+    /// A message that expects no reply.
     Notice = 12,
 }
 
 impl Kind {
-    /// Its name in error messages.
+    /// Returns the name used in error messages.
     fn name(self) -> &'static str {
         match self {
             Self::Hello => "hello",
@@ -101,33 +103,33 @@ impl Kind {
     }
 }
 
-/// Why bytes are no frame. The connection that brought them is of no use any more.
+/// Why received bytes are not a valid frame. The connection is unusable afterwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// Its body is longer than may be.
+    /// The body exceeds the limit.
     #[error("frame of {bytes} bytes: limit is {max}")]
     TooLong {
-        /// Bytes that it says it has.
+        /// The body length in the header.
         bytes: usize,
-        /// The bound.
+        /// The limit.
         max: usize,
     },
-    /// Its bytes are not those that were sent.
+    /// The checksum does not match.
     #[error("frame checksum mismatch")]
     Checksum,
-    /// A kind that nobody knows.
+    /// The frame type is unknown.
     #[error("unknown frame type {0}")]
     UnknownKind(u8),
-    /// A kind that has no place here.
+    /// The frame type is not valid at this point.
     #[error("unexpected {} frame", .0.name())]
     Unexpected(Kind),
-    /// A body that is not what its kind says.
+    /// The body is malformed for its frame type.
     #[error("malformed {} frame", .0.name())]
     Body(Kind),
 }
 
 impl Frame<'_> {
-    /// A frame without topic, number and body.
+    /// Creates a frame without a topic, number or body.
     pub fn bare(version: u8, kind: Kind) -> Self {
         Self {
             version,
@@ -138,10 +140,10 @@ impl Frame<'_> {
         }
     }
 
-    /// Appends its bytes.
+    /// Appends the encoded frame.
     ///
     /// # Panics
-    /// If the body is longer than 4 GiB; whoever sends has asked for the limit before.
+    /// If the body is longer than 4 GiB. Senders check the limit first.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let begin = out.len();
         out.extend_from_slice(&[0; HEAD_BYTES]);
@@ -149,7 +151,8 @@ impl Frame<'_> {
         self.seal(&mut out[begin..]);
     }
 
-    /// Writes its head in front of a body that was written in its place, behind [`HEAD_BYTES`] of anything; `body` is not looked at.
+    /// Writes the header for a body that is already in `bytes`, after [`HEADER_BYTES`] of reserved
+    /// space. `self.body` is ignored.
     ///
     /// # Panics
     /// As [`Self::encode`] does.
@@ -168,7 +171,8 @@ impl Frame<'_> {
     }
 }
 
-/// The first frame of `bytes` and how many of them it takes; nothing while it is not all there.
+/// Decodes the first frame of `bytes`, and returns it with its length. Returns `None` while the
+/// frame is incomplete.
 pub fn decode(bytes: &[u8], body_max: usize) -> Result<Option<(Frame<'_>, usize)>, FrameError> {
     let Some((head, behind)) = bytes.split_first_chunk::<HEAD_BYTES>() else {
         return Ok(None);

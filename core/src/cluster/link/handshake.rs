@@ -1,16 +1,16 @@
-//! The handshake: how a connection becomes a link between two nodes that know each other.
+//! The handshake that turns a connection into a link between two authenticated nodes.
 //!
 //! ```text
-//!  dialler                                         dialled
-//!  Hello   who I am, whom I mean, a nonce     ──►  name of the cluster, protocol
-//!                                             ◄──  Challenge  a nonce, and nothing else
-//!  Proof   of both                            ──►  secret, then all the rest
-//!                                             ◄──  Welcome    who I am, proof of all so far
-//!  secret, then all the rest; Confirm         ──►  proof of all so far
+//!  dialer                                         dialed node
+//!  Hello  identity, target, nonce            ──►  checks cluster name and protocol
+//!                                            ◄──  Challenge  a nonce only
+//!  Proof  over both                          ──►  checks the secret, then the rest
+//!                                            ◄──  Welcome    identity, proof over everything
+//!  checks the secret and the rest; Confirm   ──►  checks the proof over everything
 //! ```
-//! Each proof is a MAC over every byte that both sides have said before it, with a word for the side that says it: neither a replay
-//! nor what somebody between the two has changed proves anything. Who knows no secret learns the class of the refusal. Without a
-//! secret there are no proofs, and a side that has one takes nobody who has none.
+//! Each proof is a MAC over the whole transcript so far and a label for the sending side, so
+//! replayed or altered messages fail. A peer without the secret learns only the category of the
+//! refusal. Nodes without a secret send no proofs, and a node with a secret refuses them.
 
 use super::frame::{Frame, FrameError, Kind, Topic, decode};
 use super::hello::{Hello, Meant};
@@ -18,45 +18,46 @@ use super::refusal::{Reason, Refusal, SecretFault};
 use super::secret::{PROOF_BYTES, Secret};
 use crate::limits::{LINK_CLOCKS_APART_MAX, LINK_CLOCKS_APART_TOLD, LINK_HELLO_BYTES_MAX};
 
-/// What makes a handshake unlike every other: random, and never used twice.
+/// A random value that makes each handshake unique. It is never reused.
 pub type Nonce = [u8; 32];
 
-/// The first bytes of a hello: `RLCLINK` and a byte that no text has.
+/// The first bytes of a hello: `RLCLINK` and a byte that is invalid in text.
 const MAGIC: [u8; 8] = *b"RLCLINK\x97";
-/// The form of the handshake; what is said after it has the version that was agreed on.
+/// The version of the handshake format. Later frames carry the negotiated protocol version.
 const FORM: u8 = 1;
 
 const DIALLER: &str = "rollcall link: dialler";
 const DIALLED: &str = "rollcall link: dialled";
 const CONFIRM: &str = "rollcall link: confirm";
 
-/// Who is at the other end.
+/// The node at the other end of a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// What it said about itself.
+    /// The peer's description of itself.
     pub hello: Hello,
-    /// The protocol that both speak.
+    /// The negotiated protocol version.
     pub protocol: u8,
-    /// How far its clock is ahead of ours in milliseconds, behind if negative; only if it is far enough to be told.
+    /// How far the peer's clock is ahead of ours in milliseconds, negative if behind. Set only if
+    /// the skew is large enough to log.
     pub clock_ahead_ms: Option<i64>,
 }
 
-/// How far a handshake came.
+/// The result of feeding bytes to a handshake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// Bytes that it has read. What is behind them belongs to the link.
+    /// The number of bytes consumed. The remaining bytes belong to the link.
     pub used: usize,
-    /// The other side, once both are content.
+    /// The peer, once the handshake is complete.
     pub peer: Option<Peer>,
 }
 
-/// How a handshake failed.
+/// Why a handshake failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failed {
-    /// We will not have the other side.
+    /// This node refused the peer.
     #[error("refused: {0}")]
     Refused(Refusal),
-    /// It will not have us.
+    /// The peer refused this node.
     #[error("refused by the peer: {0}")]
     RefusedByPeer(Reason),
 }
@@ -79,7 +80,7 @@ pub struct Handshake {
     mine: Hello,
     secret: Option<Secret>,
     nonce: Nonce,
-    /// All that was said so far, by both.
+    /// The messages of both sides so far.
     said: Vec<Vec<u8>>,
     awaits: Awaits,
 }
@@ -95,7 +96,7 @@ enum Awaits {
 }
 
 impl Handshake {
-    /// Begins as the side that dials: `out` gets what to say first.
+    /// Starts a handshake as the dialer, and appends the first frame to `out`.
     pub fn dial(mine: Hello, secret: Option<Secret>, nonce: Nonce, out: &mut Vec<u8>) -> Self {
         let mut handshake = Self::new(mine, secret, nonce, Awaits::Challenge);
         let hello = [&MAGIC[..], &nonce, &handshake.mine.encode()].concat();
@@ -103,7 +104,8 @@ impl Handshake {
         handshake
     }
 
-    /// Begins as the side that was dialled. Whom it means and for what is put in when it knows who dials.
+    /// Starts a handshake as the dialed node. The target and purpose of its hello are filled in
+    /// from the dialer's.
     pub fn answer(mine: Hello, secret: Option<Secret>, nonce: Nonce) -> Self {
         Self::new(mine, secret, nonce, Awaits::Hello)
     }
@@ -118,7 +120,8 @@ impl Handshake {
         }
     }
 
-    /// Takes in all that was received and not used so far. `out` gets what to say, also to one that is refused.
+    /// Processes all received bytes that are not yet consumed. Responses, including a refusal, are
+    /// appended to `out`.
     pub fn receive(
         &mut self,
         wall_ms: u64,
@@ -241,7 +244,7 @@ impl Handshake {
         self.said.push(body);
     }
 
-    /// A proof of all that was said; empty without a secret.
+    /// Returns a proof over the transcript, which is empty without a secret.
     fn proof(&self, of: &str) -> Vec<u8> {
         let prove = |secret: &Secret| secret.proof(of, &self.said).to_vec();
         self.secret.as_ref().map_or_else(Vec::new, prove)
@@ -259,7 +262,8 @@ impl Handshake {
         Err(Refusal::Secret(fault).into())
     }
 
-    /// What may be told without a proof: a stranger that guesses names learns only that a guess was wrong.
+    /// Runs the checks that need no proof. An unauthenticated peer that guesses names learns only
+    /// that a guess was wrong.
     fn check_cluster(&self, theirs: &Hello) -> Result<(), Refusal> {
         let (mine, theirs) = (&self.mine.identity, &theirs.identity);
         if mine.protocols.in_common(theirs.protocols).is_none() {
@@ -277,7 +281,7 @@ impl Handshake {
         Ok(())
     }
 
-    /// The other side as a peer, if it is one that we may have.
+    /// Checks the peer's identity, and returns the peer if it is acceptable.
     fn judge(&self, wall_ms: u64, theirs: Hello) -> Result<Peer, Refusal> {
         let mine = &self.mine.identity;
         let other = &theirs.identity;
@@ -324,7 +328,7 @@ impl Handshake {
     }
 }
 
-/// How far the other's clock is ahead, if that must be told.
+/// Returns how far the peer's clock is ahead, if the skew is large enough to log.
 fn clock_ahead(wall_ms: u64, theirs: &Hello) -> Result<Option<i64>, Refusal> {
     let ahead_ms = theirs.wall_ms.wrapping_sub(wall_ms).cast_signed();
     let apart = u128::from(ahead_ms.unsigned_abs());
@@ -344,13 +348,14 @@ fn frame(kind: Kind, body: &[u8]) -> Frame<'_> {
     }
 }
 
-/// A proof behind its length.
+/// Prefixes a proof with its length.
 fn proof_field(proof: &[u8]) -> Vec<u8> {
     let length = u8::try_from(proof.len()).expect("a proof is short");
     [&[length], proof].concat()
 }
 
-/// Tells the other side the class of a refusal. Who speaks rubbish is told nothing, and who refuses us knows.
+/// Sends the category of our refusal. Nothing is sent after a protocol error, or if the peer
+/// refused us.
 fn refuse(failed: &Failed, out: &mut Vec<u8>) {
     if let Failed::Refused(refusal) = failed
         && refusal.reason() != Reason::Rubbish

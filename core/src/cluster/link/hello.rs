@@ -1,4 +1,4 @@
-//! Who a node is, as it tells another, and whom it means to speak to.
+//! The hello message: a node's identity, and the peer that it wants to reach.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,26 +10,26 @@ use super::frame::{FrameError, Kind};
 use crate::limits::{CORES_MAX, LINK_HELLO_BYTES_MAX, NAME_BYTES_MAX};
 use crate::model::names::{CoreId, NodeId};
 
-/// What stays as long as the process lives, and what changes seldom.
+/// The properties of a node that are fixed for its process or rarely change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// The name of its cluster.
+    /// The cluster name.
     pub cluster: Box<str>,
-    /// What tells the cluster from every other one of that name; nothing before it was founded.
+    /// Distinguishes clusters with the same name. `None` before the cluster is bootstrapped.
     pub cluster_id: Option<u64>,
-    /// How often the cluster was begun anew after a disaster.
+    /// How often the cluster has been recovered after a disaster.
     pub generation: u64,
-    /// The number that lies in its data directory.
+    /// The node id, stored in the data directory.
     pub node: NodeId,
-    /// What people call it.
+    /// The human-readable node name.
     pub name: Box<str>,
-    /// The number that its process drew.
+    /// The incarnation of the process.
     pub incarnation: u64,
-    /// What it does.
+    /// The node's roles.
     pub roles: Roles,
-    /// Which protocols it speaks.
+    /// The supported protocol versions.
     pub protocols: Protocols,
-    /// Where it is reached.
+    /// The node's advertised addresses.
     pub advertised: Advertised,
 }
 
@@ -40,32 +40,32 @@ impl Identity {
     }
 }
 
-/// Where a node is reached, as `host:port`.
+/// A node's advertised addresses, as `host:port`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Advertised {
-    /// By other nodes.
+    /// The address for other nodes.
     pub links: Box<str>,
-    /// By clients, where that is one address for all of them.
+    /// The address for clients, if they all use the same one.
     pub clients: Option<Box<str>>,
 }
 
-/// The lowest and the highest protocol that a node speaks.
+/// The range of protocol versions that a node supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Protocols {
-    /// The lowest.
+    /// The lowest supported version.
     pub lowest: u8,
-    /// The highest.
+    /// The highest supported version.
     pub highest: u8,
 }
 
 impl Protocols {
-    /// What this build speaks.
+    /// The versions that this build supports.
     pub const OURS: Self = Self {
         lowest: 1,
         highest: 1,
     };
 
-    /// The highest that both speak.
+    /// Returns the highest version that both ranges contain.
     pub(super) fn in_common(self, other: Self) -> Option<u8> {
         let highest = self.highest.min(other.highest);
         (highest >= self.lowest.max(other.lowest)).then_some(highest)
@@ -78,19 +78,19 @@ impl fmt::Display for Protocols {
     }
 }
 
-/// What a node does. At least one of the three.
+/// The roles of a node. At least one is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roles {
-    /// Clients connect to it.
+    /// Serves clients.
     pub session: bool,
-    /// It holds datums.
+    /// Stores datums.
     pub data: bool,
-    /// It takes part in deciding who is a member.
+    /// Takes part in the consensus on membership.
     pub meta: bool,
 }
 
 impl Roles {
-    /// All of them, which is what a node does unless it is told otherwise.
+    /// All roles, which is the default.
     pub const ALL: Self = Self {
         session: true,
         data: true,
@@ -114,7 +114,7 @@ impl fmt::Display for Roles {
     }
 }
 
-/// A list of roles with none in it, or with one that does not exist.
+/// A list of roles is empty or contains an unknown role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnknownRole;
 
@@ -139,28 +139,29 @@ impl FromStr for Roles {
     }
 }
 
-/// What a link is for: which executor of the dialled node takes it over.
+/// The purpose of a link, which selects the executor that handles it on the dialed node.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Purpose(pub u16);
 
 impl Purpose {
-    /// Who is there: kept by the control executors of all nodes.
+    /// Liveness, between the control executors of all nodes.
     pub const PRESENCE: Self = Self(0);
-    /// Deciding together: from Raft executor to Raft executor.
+    /// Consensus, between Raft executors.
     pub const RAFT: Self = Self(1);
-    /// Reaching a third node through the dialled one: no link of the two.
+    /// A relay through the dialed node to a third node. It is not a link between the first two.
     pub const RELAY: Self = Self(2);
-    /// That of the first data core; those of the others follow.
+    /// The purpose of the first data core's links. Those of the other cores follow.
     const DATA: u16 = 256;
 
-    /// What the data core with this number says about slots: kept by it, landing at whichever data core of the other node takes its number.
+    /// Returns the purpose for a data core's slot messages. That core owns the link, and the other
+    /// node maps the core number to one of its own data cores.
     pub fn data(core: CoreId) -> Self {
         Self(Self::DATA + core.0)
     }
 
-    /// Which data core speaks, if one does.
+    /// Returns the sending data core, if this is a data link.
     pub fn data_core(self) -> Option<CoreId> {
         let core = self.0.checked_sub(Self::DATA)?;
         (usize::from(core) < CORES_MAX).then_some(CoreId(core))
@@ -181,32 +182,32 @@ impl fmt::Display for Purpose {
     }
 }
 
-/// Whom a dialler means.
+/// The node that a dialer wants to reach.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Meant {
-    /// Whoever is reached there: a node that was told a list of addresses knows no more.
+    /// Whichever node listens at this address, for a dialer that has only a list of addresses.
     Address(Box<str>),
-    /// This node, in this life of it if that is known.
+    /// A specific node, and its incarnation if known.
     Node {
-        /// Which node.
+        /// The node id.
         node: NodeId,
-        /// Which life.
+        /// The expected incarnation.
         incarnation: Option<u64>,
     },
 }
 
 impl Meant {
-    /// As a relay is asked for it.
+    /// Encodes the target for a relay request.
     pub fn encode(&self) -> Vec<u8> {
         serialized(self)
     }
 
-    /// What was received; nothing if it is none.
+    /// Decodes a target. Returns `None` if it is malformed.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         options().deserialize(bytes).ok()
     }
 
-    /// Whether this is whom it means.
+    /// Returns whether the node with this identity is the target.
     pub fn is(&self, identity: &Identity) -> bool {
         match self {
             Self::Address(address) => *address == identity.advertised.links,
@@ -227,30 +228,31 @@ impl fmt::Display for Meant {
     }
 }
 
-/// All that one side tells the other about itself.
+/// Everything that one side of a handshake sends about itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// Who it is.
+    /// The sender's identity.
     pub identity: Identity,
-    /// Whom it means. The dialled side answers with who has dialled it.
+    /// The node that the sender expects. The dialed node responds with the dialer's id.
     pub meant: Meant,
-    /// What the link is for.
+    /// The purpose of the link.
     pub purpose: Purpose,
-    /// The highest connection stamp that it has given or heard of.
+    /// The highest connection stamp that the sender has issued or observed.
     pub highest_stamp: u64,
-    /// What its clock says, in milliseconds since 1970.
+    /// The sender's wall clock, in Unix milliseconds.
     pub wall_ms: u64,
 }
 
 impl Hello {
-    /// As it is sent.
+    /// Encodes the hello.
     ///
-    /// The dialled address can come from the cluster state and have any length. The receiver refuses a hello that is too long.
+    /// The dialed address can come from the cluster state and have any length. The receiver refuses
+    /// a hello that is too long.
     pub(super) fn encode(&self) -> Vec<u8> {
         serialized(self)
     }
 
-    /// What was received as part of a frame of this kind. What a later build says behind it is left unread.
+    /// Decodes a hello from a frame of this kind. Trailing fields from a later build are ignored.
     pub(super) fn decode(bytes: &[u8], kind: Kind) -> Result<Self, FrameError> {
         let options = options().allow_trailing_bytes();
         let hello: Self = options
@@ -276,7 +278,8 @@ fn serialized(value: &impl Serialize) -> Vec<u8> {
     bytes.expect("plain data without a size limit always serializes")
 }
 
-/// No text is longer than what is there, so that its length is judged before its memory is taken.
+/// Limits decoding to the hello size, so that a string's length is checked before memory is
+/// allocated.
 fn options() -> impl Options {
     bincode::DefaultOptions::new().with_limit(LINK_HELLO_BYTES_MAX as u64)
 }

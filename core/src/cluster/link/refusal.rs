@@ -1,4 +1,4 @@
-//! Why one node will not have another: in words for its own log, as a class for the other side.
+//! Reasons to refuse a link: in detail for the local log, and as a category for the peer.
 
 use std::fmt;
 use std::time::Duration;
@@ -7,177 +7,177 @@ use super::frame::FrameError;
 use super::hello::{Identity, Meant, Protocols};
 use crate::model::names::NodeId;
 
-/// Why this node will not have the other.
+/// Why this node refuses a link.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// It does not speak as nodes do. It is told nothing.
+    /// The peer does not speak the link protocol. It gets no response.
     #[error(transparent)]
     Rubbish(FrameError),
-    /// No protocol is spoken by both.
+    /// The nodes have no protocol version in common.
     #[error(
         "the peer supports protocol versions {theirs}, this node {ours}: upgrade the older node"
     )]
     Version {
-        /// What it speaks.
+        /// The peer's versions.
         theirs: Protocols,
-        /// What we speak.
+        /// This node's versions.
         ours: Protocols,
     },
-    /// It belongs to a cluster of another name.
+    /// The peer belongs to a cluster with another name.
     #[error(
         "the peer belongs to cluster {theirs:?}, this node to {ours:?}: compare [cluster] name"
     )]
     Cluster {
-        /// The name it says.
+        /// The peer's cluster name.
         theirs: Box<str>,
-        /// The name of ours.
+        /// This node's cluster name.
         ours: Box<str>,
     },
-    /// It did not prove that it knows the secret.
+    /// The peer did not prove that it knows the secret.
     #[error(transparent)]
     Secret(SecretFault),
-    /// Its cluster has the name of ours and was founded apart from it.
+    /// The peer's cluster has the same name, but was bootstrapped separately.
     #[error(
         "the peer's cluster (id {theirs:016x}) has the same name as this one (id {ours:016x}) but was created separately: one of the data directories comes from another cluster"
     )]
     OtherFoundation {
-        /// The id of its cluster.
+        /// The peer's cluster id.
         theirs: u64,
-        /// The id of ours.
+        /// This node's cluster id.
         ours: u64,
     },
-    /// It decides by what was given up when the cluster was begun anew.
+    /// The peer is a meta node whose state predates a disaster recovery.
     #[error(
         "the peer is a meta node of cluster generation {theirs}, but the cluster is at generation {ours}: the peer must rejoin with an empty data directory"
     )]
     OldGeneration {
-        /// Its generation.
+        /// The peer's generation.
         theirs: u64,
-        /// Ours.
+        /// This node's generation.
         ours: u64,
     },
-    /// We decide by what was given up when the cluster was begun anew.
+    /// This is a meta node whose state predates a disaster recovery.
     #[error(
         "the cluster was recovered as generation {theirs} without this meta node, which is at generation {ours}: this node must rejoin with an empty data directory"
     )]
     LaterGeneration {
-        /// Its generation.
+        /// The peer's generation.
         theirs: u64,
-        /// Ours.
+        /// This node's generation.
         ours: u64,
     },
-    /// Not the node that was meant.
+    /// The link reached a node other than its target.
     #[error("expected {expected}, but reached {name}, which is node {:016x} (incarnation {incarnation:016x})", .actual.0)]
     Peer {
-        /// Who was meant.
+        /// The target.
         expected: Meant,
-        /// Who is there.
+        /// The id of the node that was reached.
         actual: NodeId,
-        /// Its name and address.
+        /// That node's name and address.
         name: Box<str>,
-        /// In which life.
+        /// That node's incarnation.
         incarnation: u64,
     },
-    /// We have dialled ourselves.
+    /// This node dialed itself.
     #[error("this node connected to itself")]
     Myself,
-    /// It has the id of another node that lives: one of the two has a copy of the other's data directory.
+    /// Two running nodes have the same id, because one uses a copy of the other's data directory.
     #[error("{} and {} have the same node id {:016x}: one of them uses a copy of the other's data directory; remove the copy", .at[0], .at[1], .node.0)]
     Twin {
-        /// The id.
+        /// The shared node id.
         node: NodeId,
-        /// The name and address of each.
+        /// The name and address of each node.
         at: [Box<str>; 2],
     },
-    /// TLS with it did not come about.
+    /// TLS could not be established.
     #[error(transparent)]
     Tls(TlsFault),
-    /// Its clock is too far from ours.
+    /// The clocks differ too much.
     #[error("the peer's clock is {} this node's: synchronize both clocks", describe_skew(*.ahead_ms))]
     Clock {
-        /// How far ahead of ours it is, in milliseconds; behind if negative.
+        /// How far the peer's clock is ahead in milliseconds, negative if behind.
         ahead_ms: i64,
     },
 }
 
-/// What is wrong with a proof.
+/// Why a proof of the cluster secret failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SecretFault {
-    /// It was made with another secret, or for something else.
+    /// The proof was made with another secret or over other data.
     #[error("the cluster secrets differ: compare [cluster] secret_file on both nodes")]
     Differs,
-    /// We have a secret, and the other side brings no proof.
+    /// This node has a secret, but the peer sent no proof.
     #[error(
         "the peer has no cluster secret, but this node has one: set [cluster] secret_file on the peer"
     )]
     TheyHaveNone,
-    /// The other side brings a proof, and we have no secret.
+    /// The peer sent a proof, but this node has no secret.
     #[error(
         "the peer has a cluster secret, but this node has none: set [cluster] secret_file on this node"
     )]
     WeHaveNone,
 }
 
-/// Why two nodes do not speak TLS.
+/// Why two nodes could not establish TLS.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TlsFault {
-    /// It speaks in the clear, and we do not.
+    /// The peer uses plaintext, but this node requires TLS.
     #[error(
         "the peer does not use TLS, but this node has [tls] links = \"require\": set [tls] certificate, key and authority on the peer"
     )]
     TheyHaveNone,
-    /// It speaks TLS, and we have nothing to show or to know it by.
+    /// The peer uses TLS, but this node has no certificate or authority.
     #[error(
         "the peer uses TLS, but this node has no certificate: set [tls] certificate, key and authority on this node"
     )]
     WeHaveNone,
-    /// One of us does not trust the other, or has gone: in the words of whoever saw that.
+    /// One side did not trust the other, or disconnected. Holds the underlying error message.
     #[error("TLS handshake failed: {0}")]
     Unmet(Box<str>),
-    /// Its certificate is not for the node that it says it is.
+    /// The peer's certificate does not match the node name that it claims.
     #[error(
         "the peer's certificate is for {subject}, but the peer is {claimed}: issue a matching certificate with `rollcall tls sign`"
     )]
     Another {
-        /// For whom it is.
+        /// The names in the certificate.
         subject: Box<str>,
-        /// What it is called, with its cluster.
+        /// The claimed node name, with its cluster.
         claimed: Box<str>,
     },
 }
 
-/// The class of a refusal: all that the other side is told, and the label of what is counted.
+/// The category of a refusal. It is all that the peer learns, and the label in metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Reason {
-    /// See [`Refusal::Rubbish`].
+    /// See [`LinkRefusal::Protocol`].
     Rubbish = 1,
-    /// It took too long to say who it is.
+    /// The handshake timed out.
     Silence = 2,
-    /// There are as many as there may be.
+    /// The connection limit is reached.
     Full = 3,
-    /// See [`Refusal::Version`].
+    /// See [`LinkRefusal::Version`].
     Version = 4,
-    /// Another name, foundation or generation.
+    /// The cluster name, id or generation differs.
     Cluster = 5,
-    /// See [`Refusal::Secret`].
+    /// See [`LinkRefusal::Secret`].
     Secret = 6,
-    /// See [`Refusal::Peer`].
+    /// See [`LinkRefusal::WrongPeer`].
     Peer = 7,
-    /// See [`Refusal::Myself`].
+    /// See [`LinkRefusal::SelfConnection`].
     Myself = 8,
-    /// See [`Refusal::Twin`].
+    /// See [`LinkRefusal::DuplicateNodeId`].
     Twin = 9,
-    /// See [`Refusal::Clock`].
+    /// See [`LinkRefusal::Clock`].
     Clock = 10,
-    /// Nobody there takes links of that purpose.
+    /// The node does not serve links with that purpose.
     Unserved = 11,
-    /// See [`Refusal::Tls`].
+    /// See [`LinkRefusal::Tls`].
     Tls = 12,
 }
 
 impl Reason {
-    /// All of them.
+    /// All reasons.
     pub const ALL: [Self; 12] = [
         Self::Rubbish,
         Self::Silence,
@@ -193,7 +193,7 @@ impl Reason {
         Self::Tls,
     ];
 
-    /// Its name in metrics.
+    /// Returns the label value in metrics.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Rubbish => "rubbish",
@@ -211,14 +211,14 @@ impl Reason {
         }
     }
 
-    /// The reason that was told as this byte.
+    /// Decodes a reason from its byte on the wire.
     pub fn of(byte: u8) -> Option<Self> {
         Self::ALL.into_iter().find(|reason| *reason as u8 == byte)
     }
 }
 
 impl fmt::Display for Reason {
-    /// What who was refused should look at.
+    /// Describes, for the refused node's operator, what to check.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Rubbish => "the peer received data that is not the cluster protocol",
@@ -238,7 +238,7 @@ impl fmt::Display for Reason {
 }
 
 impl Refusal {
-    /// Its class.
+    /// Returns the category of the refusal.
     pub fn reason(&self) -> Reason {
         match self {
             Self::Rubbish(_) => Reason::Rubbish,
@@ -256,7 +256,7 @@ impl Refusal {
         }
     }
 
-    /// Two nodes have this id.
+    /// Creates the refusal for two nodes with the same id.
     pub fn twin(one: &Identity, other: &Identity) -> Self {
         Self::Twin {
             node: one.node,

@@ -1,4 +1,4 @@
-//! The secret that the nodes of a cluster share, and what proves that one knows it.
+//! The shared secret of a cluster, and proofs of knowing it.
 
 use std::fmt;
 
@@ -9,23 +9,23 @@ use zeroize::Zeroizing;
 
 use crate::limits::{LINK_SECRET_BYTES_MAX, LINK_SECRET_BYTES_MIN};
 
-/// Bytes of a proof.
+/// The size of a proof.
 pub(crate) const PROOF_BYTES: usize = 32;
 
-/// What all nodes of a cluster know and nobody else. Shows as `***`, and leaves no copy in memory.
+/// The secret shared by all nodes of a cluster. It prints as `***`, and is zeroed when dropped.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(Zeroizing<Vec<u8>>);
 
-/// A text that is no secret: too short to be beyond guessing, or longer than any.
+/// A secret is too short to resist guessing, or too long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{bytes} bytes: must be {LINK_SECRET_BYTES_MIN} to {LINK_SECRET_BYTES_MAX}")]
 pub struct UnfitSecret {
-    /// How many bytes it has, blanks around it not counted.
+    /// The length in bytes, without surrounding whitespace.
     pub bytes: usize,
 }
 
 impl Secret {
-    /// The secret in a file: its bytes without the blanks and line ends around them.
+    /// Creates a secret from a file's contents, without surrounding whitespace.
     pub fn new(text: &[u8]) -> Result<Self, UnfitSecret> {
         let secret = text.trim_ascii();
         let bytes = secret.len();
@@ -36,8 +36,9 @@ impl Secret {
         }
     }
 
-    /// A secret that whoever learns something derived from it cannot guess back to this one, however plain its text: every guess takes what this
-    /// takes, some hundredths of a second and 19 MiB. `salt` keeps equal texts apart.
+    /// Stretches the secret with Argon2, so that a weak secret cannot be brute-forced from values
+    /// derived from it. Each guess costs tens of milliseconds and 19 MiB, as this call does. `salt`
+    /// separates equal secrets.
     pub fn hardened(&self, salt: &str) -> Self {
         let salt = Sha256::digest(salt);
         let mut hardened = Zeroizing::new([0; PROOF_BYTES]);
@@ -46,22 +47,23 @@ impl Secret {
         Self(Zeroizing::new(hardened.to_vec()))
     }
 
-    /// Another secret, for one purpose alone.
+    /// Derives a secret for one purpose.
     pub fn derive(&self, purpose: &str, parts: &[Vec<u8>]) -> [u8; PROOF_BYTES] {
         self.proof(purpose, parts)
     }
 
-    /// What nobody can say of `parts` who does not know the secret.
+    /// Returns a MAC of `parts` that requires the secret to compute.
     pub(super) fn proof(&self, purpose: &str, parts: &[Vec<u8>]) -> [u8; PROOF_BYTES] {
         self.mac(purpose, parts).finalize().into_bytes().into()
     }
 
-    /// Whether `proof` is that; takes the same time wherever it differs.
+    /// Verifies a proof in constant time.
     pub(super) fn is_proved(&self, proof: &[u8], purpose: &str, parts: &[Vec<u8>]) -> bool {
         self.mac(purpose, parts).verify_slice(proof).is_ok()
     }
 
-    /// Each part goes in with its length, so that no two lists of parts are the same bytes.
+    /// Each part is prefixed with its length, so that different lists of parts never produce the
+    /// same input.
     fn mac(&self, purpose: &str, parts: &[Vec<u8>]) -> Hmac<Sha256> {
         let mut mac = <Hmac<Sha256> as KeyInit>::new_from_slice(&self.0)
             .expect("a key of any length will do");

@@ -1,6 +1,8 @@
-//! Parcels one behind the other, as they are said over one link: each as it differs from the last one that was much alike.
+//! The encoding of a link's stream of peer messages. Each is sent as a delta from the last similar
+//! one.
 //!
-//! Most registrations are like others but for their ids and times, and each travels several times: to the owner, and to every copy.
+//! Most registrations differ only in their ids and timestamps, and each is sent several times: to
+//! the owner and to every replica.
 
 use std::fmt;
 
@@ -12,39 +14,39 @@ use super::Parcel;
 use crate::encoding::delta::{Before, Edit, KEPT_MAX};
 use crate::limits;
 
-/// Kinds of parcels that are compared with each other.
+/// The number of message classes, each with its own delta base.
 const KINDS: usize = 6;
 
-/// What was said over a link.
+/// The encoder for the peer messages sent over one link.
 #[derive(Debug, Default)]
 pub struct Told {
     before: [Before; KINDS],
     bytes: Vec<u8>,
 }
 
-/// What was heard over a link.
+/// The decoder for the peer messages received over one link.
 #[derive(Debug, Default)]
 pub struct Heard {
     before: [Before; KINDS],
 }
 
-/// What came are no parcels: something was cut, has something behind it, or is about a slot that does not exist.
+/// A frame of peer messages is truncated, has trailing bytes, or names a slot that does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unreadable;
 
-/// One parcel as it travels.
+/// One peer message on the wire.
 #[derive(Serialize, Deserialize)]
 enum Line<'a> {
-    /// By its difference from the last one of this kind.
+    /// A delta from the last message of this class.
     Like(u8, #[serde(borrow)] Edit<'a>),
-    /// As it is: it is so long that nothing would be gained.
+    /// The full message, which is too long for a delta to help.
     Whole(#[serde(with = "serde_bytes")] &'a [u8]),
-    /// There was none: a frame ends.
+    /// The end of the frame.
     End,
 }
 
 impl Told {
-    /// Appends a parcel.
+    /// Appends a message.
     pub fn put(&mut self, parcel: &Parcel, out: &mut Vec<u8>) {
         self.bytes.clear();
         write(parcel, &mut self.bytes);
@@ -60,7 +62,7 @@ impl Told {
         }
     }
 
-    /// Appends that no more follow in this frame.
+    /// Appends the end marker of the frame.
     pub fn end(&self, out: &mut Vec<u8>) {
         write(&Line::End, out);
     }
@@ -72,8 +74,8 @@ fn write(it: &impl Serialize, out: &mut Vec<u8>) {
 }
 
 impl Heard {
-    /// Gives each parcel of a frame, in its sequence. No text or list in it is longer than what is there, so that its length is judged before its
-    /// memory is taken.
+    /// Passes each message of a frame to the callback, in order. The length of each string and list
+    /// is checked against the input before memory is allocated.
     pub fn read(&mut self, frame: &[u8], found: impl FnMut(Parcel)) -> Result<(), Unreadable> {
         let lines = Lines { heard: self, found };
         let read = options().deserialize_seed(lines, frame);
@@ -91,12 +93,12 @@ impl Heard {
     }
 }
 
-/// Numbers in as few bytes as they need.
+/// Uses variable-length integers.
 fn options() -> impl Options {
     bincode::DefaultOptions::new()
 }
 
-/// Reads lines up to the end of a frame.
+/// Deserializes messages up to the end of a frame.
 struct Lines<'h, F> {
     heard: &'h mut Heard,
     found: F,
@@ -172,7 +174,7 @@ mod tests {
         DataInfoId::new(&format!("com.example.Service{number}"), "", "")
     }
 
-    /// What one of many clients publishes, in so many bytes.
+    /// Returns a typical publisher with a string of this length.
     fn publisher(number: u64, bytes: usize) -> Arc<Publisher> {
         let at = 1_800_000_000_000 + number * 1_000_003;
         let random = crate::model::names::mix(number);
@@ -215,7 +217,8 @@ mod tests {
         Ok(parcels)
     }
 
-    /// All that one registration makes nodes say, by the link over which it is said: to the owner, to two copies, and back.
+    /// Returns the messages that one registration causes, one per link: to the owner, to two
+    /// replicas, and their responses.
     fn said_of_registration(number: u64) -> [Parcel; 6] {
         let slot = (number * 7 % 5_000) as u16;
         let publisher = publisher(number, 200);
@@ -348,7 +351,7 @@ mod tests {
         };
         let mut parcel_bytes = Vec::new();
         write(&parcel(7, Content::ToReplica(part)), &mut parcel_bytes);
-        // The number of steps, and that there is no position behind them.
+        // Replace the entry count and the absent position after it.
         parcel_bytes.truncate(parcel_bytes.len() - 2);
         parcel_bytes.push(253);
         parcel_bytes.extend((1_u64 << 50).to_le_bytes());

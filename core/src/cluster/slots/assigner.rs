@@ -1,8 +1,9 @@
-//! Which node should have which slot: a pure function of the nodes, who has what so far, and the number of copies.
+//! Computes the target assignment of slots from the nodes, the current assignment and the replica
+//! count.
 //!
-//! Each node has its part of the slots by its weight, to within one slot. Where a slot goes is a matter of the ring; that it stays where it is
-//! comes first, so a node that joins moves its own part and nothing else, and so does one that leaves. What is wanted is carried out elsewhere,
-//! a few slots at a time.
+//! Each node gets its share by weight, to within one slot. A slot stays where it is if possible,
+//! and otherwise the hash ring places it. A node that joins or leaves therefore moves only its own
+//! share. The planner applies the target a few slots at a time.
 
 use super::{Node, NodeState, Row, SlotCount, Table};
 use crate::limits;
@@ -17,34 +18,35 @@ mod tests;
 use ring::Ring;
 use seats::Seats;
 
-/// Who should have one slot.
+/// The target assignment of one slot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wanted {
-    /// Who should own it.
+    /// The target owner.
     pub owner: NodeId,
-    /// Who should have copies: the first of them as first replica.
+    /// The target replicas, starting with the first replica.
     pub copies: Vec<NodeId>,
 }
 
-/// A node that may have slots.
+/// A node that may be assigned slots.
 #[derive(Clone, Copy, Debug)]
 struct Candidate {
     id: NodeId,
     weight: u16,
 }
 
-/// Who has one slot so far, as places among the candidates.
+/// The current assignment of one slot, as indexes into the candidates.
 #[derive(Clone, Debug, Default)]
 struct Present {
     owner: Option<usize>,
-    /// In the order of their ranks.
+    /// The replicas in rank order.
     copies: Vec<usize>,
 }
 
-/// Who should have each slot, in their order, where nobody has any. So many nodes have a slot, its owner among them; all, if those are fewer.
+/// Computes the assignment of a new cluster, in slot order. Each slot gets the given number of
+/// nodes including its owner, or all nodes if there are fewer.
 ///
 /// # Panics
-/// If no node may have slots: somebody must own each.
+/// If no node may be assigned slots, since each slot needs an owner.
 pub fn found(nodes: &[Node], count: SlotCount, copies: usize) -> Vec<Wanted> {
     let candidates = candidates(nodes);
     assert!(!candidates.is_empty(), "slots need a node that keeps data");
@@ -52,8 +54,8 @@ pub fn found(nodes: &[Node], count: SlotCount, copies: usize) -> Vec<Wanted> {
     wanted(&candidates, &nobody, copies)
 }
 
-/// Who should have each slot, in their order, if this table says which nodes are up and who has it so far. If none of them may have slots,
-/// all stays.
+/// Computes the target assignment for this table, in slot order. If no node may be assigned slots,
+/// it returns the current assignment.
 pub fn assign(table: &Table, copies: usize) -> Vec<Wanted> {
     let candidates = candidates(table.nodes());
     if candidates.is_empty() {
@@ -76,7 +78,7 @@ impl Wanted {
     }
 }
 
-/// Those that may have slots, in the order of their ids.
+/// Returns the nodes that may be assigned slots, sorted by id.
 fn candidates(nodes: &[Node]) -> Vec<Candidate> {
     let may_have = |node: &&Node| node.roles.data && node.state != NodeState::Leaving;
     let candidates = nodes.iter().filter(may_have).map(|node| Candidate {
@@ -94,12 +96,12 @@ fn wanted(nodes: &[Candidate], present: &[Present], copies: usize) -> Vec<Wanted
 
     let owned = present.iter().map(|slot| Vec::from_iter(slot.owner));
     let mut owners = Seats::new(nodes, &ring, owned.collect(), Vec::new());
-    // A copy becomes the owner without anything being copied.
+    // Prefer a replica as the new owner, since it needs no data transfer.
     owners.settle(1, |slot| &present[slot.index()].copies);
     let owners: Vec<usize> = owners.held.iter().map(|held| held[0]).collect();
 
     let copied = present.iter().zip(&owners).map(|(slot, owner)| {
-        // An owner that hands over goes on as a copy.
+        // An owner that hands over stays on as a replica.
         let holders = slot.owner.into_iter().chain(slot.copies.iter().copied());
         holders.filter(|holder| holder != owner).collect()
     });

@@ -1,7 +1,8 @@
-//! What meta commits: one change after the other makes one table after the other.
+//! Changes to the slot table, which meta commits in sequence.
 //!
-//! A change is proposed by who leads and applied by everybody, in one order. Meanwhile the table may have moved on: each part of a change is
-//! judged by the table it meets, what does not fit any more is left out, and a change of which nothing is left makes no table.
+//! The leader proposes a change, and every node applies it in the same order. The table may have
+//! changed since the proposal, so each part is validated against the current table and skipped if
+//! it is obsolete. A change with no valid part produces no new table.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,68 +13,74 @@ use super::{Slot, SlotCount};
 use crate::limits;
 use crate::model::names::{Incarnation, NodeId, mix};
 
-/// A wish of whoever leads meta.
+/// A change to the slot table, proposed by the meta leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// How far a node is.
+    /// Sets a node's state.
     State {
-        /// Which.
+        /// The node.
         node: NodeId,
-        /// As far as that.
+        /// Its new state.
         state: NodeState,
     },
-    /// A node gets a copy of these slots, without being waited for.
+    /// Adds a node as an asynchronous replica of these slots.
     Follow {
-        /// Which.
+        /// The node.
         node: NodeId,
-        /// Of those.
+        /// The slots.
         slots: Vec<Slot>,
     },
-    /// A node is brought level with the owner of these slots, to become their first replica. It may follow already.
+    /// Makes a node a learner of these slots: it catches up with the owner to become the first
+    /// replica. It may already be a follower.
     Learn {
-        /// Which.
+        /// The node.
         node: NodeId,
-        /// Of those.
+        /// The slots.
         slots: Vec<Slot>,
     },
-    /// A node gives its copy of these slots up: a learner that is not wanted any more, or a copy more than there should be.
+    /// Removes a node's replica of these slots: a learner that is not needed, or a surplus replica.
     Release {
-        /// Which.
+        /// The node.
         node: NodeId,
-        /// Of those.
+        /// The slots.
         slots: Vec<Slot>,
     },
-    /// Owners report that learners are level: they are waited for already, and become first replicas.
+    /// Owners report that learners are in sync. The owners already wait for them, and they become
+    /// first replicas.
     Level(Vec<Level>),
-    /// Owners hand these slots over to their first replicas.
+    /// Hands these slots over from their owners to their first replicas.
     Move(Vec<Slot>),
-    /// Owners report that they are complete: they have all that the former ones told, or all that sessions declared.
+    /// Owners report finished takeovers: they have everything that the previous owners sent out, or
+    /// every session's resync.
     Complete(Vec<Complete>),
-    /// Nobody need keep what it had of these slots: their owners have been there for long enough, and so have their first replicas.
+    /// Forgets the previous replicas of these slots, whose owners and first replicas have been
+    /// stable for long enough.
     Settled(Vec<Slot>),
 }
 
-/// An owner's report: all that it issued has been acknowledged by the learner, and nothing more is told that the learner does not have.
+/// An owner's report that a learner has acknowledged every entry, and that the owner sends out
+/// nothing more until the learner has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Level {
-    /// Of which slot.
+    /// The slot.
     pub slot: Slot,
-    /// In which ownership.
+    /// The slot's ownership epoch.
     pub counter: Counter,
-    /// Who is level.
+    /// The learner that is in sync.
     pub learner: NodeId,
-    /// In which of its lives: a later one has nothing of it.
+    /// The learner's incarnation. A later incarnation has none of the data.
     pub incarnation: Incarnation,
-    /// Since which table it learns: one that was taken out and added again begins anew.
+    /// The table version that made the node a learner. A node that was removed and added again
+    /// starts over.
     pub since: Epoch,
 }
 
-/// An owner's report that it can answer for a slot.
+/// An owner's report that it has finished taking over a slot and can serve it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Complete {
-    /// For which.
+    /// The slot.
     pub slot: Slot,
-    /// In which ownership.
+    /// The slot's ownership epoch.
     pub counter: Counter,
 }
 
@@ -88,7 +95,8 @@ pub enum OwnerReport {
 }
 
 impl Table {
-    /// The first table: all slots are those of the first data node, which has whatever there was before there were others.
+    /// Creates the first table. The first data node owns all slots, since it has any data from
+    /// before other nodes joined.
     pub fn first(epoch: Epoch, count: SlotCount, node: Node) -> Self {
         let row = Row {
             counter: Counter::first_of(epoch.generation),
@@ -103,7 +111,8 @@ impl Table {
         Self::new(epoch, vec![node], sessions, rows)
     }
 
-    /// Applies a change, which makes the table with this number, unless nothing of the change fits. False then.
+    /// Applies a change and sets the table's version to `since`. Returns false, leaving the table
+    /// unchanged, if no part of the change is valid.
     pub fn apply(&mut self, change: &Change, since: Epoch) -> bool {
         let changed = match change {
             Change::State { node, state } => self.set_state(*node, *state),
@@ -137,7 +146,7 @@ impl Table {
         self.is_now(since, changed)
     }
 
-    /// The table with this number, if anything changed.
+    /// Sets the table's version if anything changed.
     fn is_now(&mut self, epoch: Epoch, changed: bool) -> bool {
         if changed {
             self.epoch = epoch;
@@ -145,7 +154,7 @@ impl Table {
         changed
     }
 
-    /// The life in which a node is up.
+    /// Returns a node's incarnation, if it is up.
     fn life(&self, node: NodeId) -> Option<Incarnation> {
         self.node(node).map(|node| node.incarnation)
     }
@@ -164,7 +173,8 @@ impl Table {
         changed
     }
 
-    /// A process of a node is there: the table with this number has it. A former one is down by that, whatever anybody thought of it.
+    /// Adds a node's incarnation, and sets the table's version to `since`. Any earlier incarnation
+    /// of the node is treated as down.
     pub fn join(&mut self, node: Node, since: Epoch) -> bool {
         if let Some(former) = self.node(node.id) {
             if former.incarnation == node.incarnation {
@@ -178,14 +188,14 @@ impl Table {
             self.sessions.insert(place, session);
         }
         if is_alone {
-            // The last owner left nobody to follow it: whoever comes has to ask all sessions.
+            // The last owner left no successor, so the new node must resync with all sessions.
             for row in self.rows_mut() {
                 row.fall_to(node.id, false);
             }
         }
         let rows = self.rows_mut();
         if node.roles.data && node.remembers {
-            // Whoever has such a slot shows nobody anything yet.
+            // The current owner of such a slot has not served it yet.
             rows.filter(|row| row.had_more(node.id))
                 .for_each(|row| row.fall_to(node.id, false));
         } else {
@@ -201,8 +211,9 @@ impl Table {
         self.is_now(since, true)
     }
 
-    /// The cluster begins anew from what one meta node knew, which may not be the newest table: every slot stays with its owner, as if it had
-    /// fallen to it, and whoever has a copy follows from here on.
+    /// Starts a new generation after disaster recovery from one meta node, whose table may be
+    /// outdated. Each slot stays with its owner as after a failover, and all replicas become
+    /// followers.
     pub fn begin_anew(&mut self, since: Epoch) {
         for row in self.rows_mut() {
             row.fall_to(row.owner, false);
@@ -219,7 +230,8 @@ impl Table {
         self.epoch = since;
     }
 
-    /// A process is gone, or taken for gone: in the table with this number all that it had is others'. A later process of its node is not meant.
+    /// Removes an incarnation that is down, reassigns its slots, and sets the table's version to
+    /// `since`. A later incarnation of the node is not affected.
     pub fn lose(&mut self, node: NodeId, incarnation: Incarnation, since: Epoch) -> bool {
         if self.life(node) != Some(incarnation) {
             return false;
@@ -244,11 +256,11 @@ impl Table {
     }
 }
 
-/// Who is up and may get slots that their owner left without a first replica.
+/// The live nodes that may take over slots that have no first replica.
 struct Heirs {
-    /// Those that work, unless there are none.
+    /// The working data nodes, or all data nodes if none is working.
     all: Vec<NodeId>,
-    /// Those that may have what they had before they were down.
+    /// The data nodes that may still have their data from before they went down.
     remembering: Vec<NodeId>,
 }
 
@@ -266,7 +278,7 @@ impl Heirs {
         }
     }
 
-    /// One for a slot that nobody has: not the same for all slots.
+    /// Picks a node for a slot that no node has, spreading such slots by rendezvous hashing.
     fn any_for(&self, slot: Slot) -> Option<NodeId> {
         let nodes = self.all.iter().copied();
         nodes.max_by_key(|node| mix(node.0 ^ mix(u64::from(slot.0) + 1)))
@@ -274,7 +286,7 @@ impl Heirs {
 }
 
 impl Row {
-    /// Another node is the owner from here on. Nobody hands anything over to it.
+    /// Makes a node the owner in a new epoch, without a handoff.
     fn fall_to(&mut self, owner: NodeId, is_whole: bool) {
         self.owner = owner;
         self.counter = self.counter.next();
@@ -307,7 +319,7 @@ impl Row {
         }
     }
 
-    /// A node that goes down may be needed for what it has.
+    /// Records a node that goes down as a previous replica, since its data may be needed.
     fn note_keeper(&mut self, node: NodeId) {
         if self.is_kept_by(node) {
             return;
@@ -331,7 +343,7 @@ impl Row {
         };
         self.add_keeper(node, has);
         if self.owner == node && self.is_complete {
-            // What was shown last is in its journal for certain.
+            // The owner's journal certainly has the last visible state, so it ranks first.
             self.keepers.sort_by_key(|keeper| keeper.node != node);
         }
     }
@@ -343,8 +355,8 @@ impl Row {
         self.keepers.truncate(limits::KEEPERS_MAX);
     }
 
-    /// Who takes the slot over where no first replica is left: a node that is back and had everything, a copy, a node that is back and had less,
-    /// anybody.
+    /// Chooses the new owner when there is no first replica. In order of preference: a returned
+    /// node that had everything, a follower, a returned node that had less, any node.
     fn find_heir(&mut self, slot: Slot, heirs: &Heirs) -> Option<NodeId> {
         let is_back = |keeper: &&Keeper| heirs.remembering.contains(&keeper.node);
         let back = self.keepers.iter().find(is_back).copied();
@@ -353,14 +365,15 @@ impl Row {
             return Some(keeper.node);
         }
         if let Some(node) = self.take_best_follower() {
-            // Whether its copy is whole it knows itself.
+            // Only the follower itself knows whether its replica is complete.
             self.add_keeper(node, Kept::Some);
             return Some(node);
         }
         back.map_or_else(|| heirs.any_for(slot), |keeper| Some(keeper.node))
     }
 
-    /// Who has most of the slot's history beside the first replica: who is being brought level, else who has followed for longest.
+    /// Removes and returns the most up-to-date follower: the learner, or else the longest-standing
+    /// one.
     fn take_best_follower(&mut self) -> Option<NodeId> {
         let best = self
             .followers
@@ -397,7 +410,8 @@ impl Row {
         true
     }
 
-    /// Who hands the slot over keeps its copy until that is done.
+    /// Removes a replica. A node that is handing the slot over retains its replica until the
+    /// handoff ends.
     fn release(&mut self, node: NodeId) -> bool {
         if self.from == Some(node) || !self.is_copied_by(node) {
             return false;
@@ -414,18 +428,20 @@ impl Row {
         if self.counter != level.counter || !self.followers.iter().any(fits) {
             return false;
         }
-        // Only a complete owner has anybody level; its word on that may come later.
+        // Only an owner that has finished its takeover has an in-sync learner. Its takeover report
+        // may arrive later.
         self.complete(level.counter);
         self.keepers.clear();
         self.release(level.learner);
         if let Some(former) = self.first_replica.replace(level.learner) {
-            // What it had it still has: it follows on without being waited for.
+            // The previous first replica still has its data, and continues as an asynchronous
+            // follower.
             self.follow(former, since);
         }
         true
     }
 
-    /// The owner hands over to the first replica, and becomes that of its successor.
+    /// Hands the slot to the first replica. The previous owner becomes the first replica.
     fn hand_over(&mut self) -> bool {
         let Some(successor) = self.first_replica.filter(|_| self.is_complete) else {
             return false;

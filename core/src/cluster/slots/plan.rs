@@ -1,11 +1,12 @@
-//! The way from a table to the one that is wanted, a few slots at a time: what whoever leads meta proposes next.
+//! Plans the next changes that move the slot table toward the target assignment, a few slots at a
+//! time.
 //!
 //! ```text
-//! nobody ─ Learn ─► learner ─ Level ─► first replica ─ Move ─► owner ─ Complete ─► next
-//!    └──── Follow ─► further replica                     what is one copy too many is released last
+//! none ─ Learn ─► learner ─ InSync ─► first replica ─ Move ─► owner ─ Complete ─► next
+//!   └─── Follow ─► further replica                    surplus replicas are released last
 //! ```
-//! `Level` and `Complete` are reports of owners; the rest is planned here. A plan is made from the newest table alone, so it is the same whoever
-//! leads, and goes on from wherever the last leader was.
+//! `InSync` and `Complete` are owners' reports; the other changes are planned here. A plan depends
+//! only on the latest table, so a new leader continues where the previous one stopped.
 
 use std::collections::BTreeMap;
 
@@ -16,18 +17,19 @@ use super::table::{NodeState, Row, Table};
 use crate::limits;
 use crate::model::names::NodeId;
 
-/// Whether missing copies are made.
+/// Which missing replicas to rebuild.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refill {
-    /// Every one.
+    /// All missing replicas.
     All,
-    /// Those of slots that nobody else has: who is missing may be back soon, with all that it had.
+    /// Only those of slots with a single holder. A missing node may soon return with its data.
     Last,
-    /// The same, and nothing else is changed: operators want everything to stay where it is.
+    /// Only those of slots with a single holder, and nothing else changes: operators have paused
+    /// rebalancing.
     LastOnly,
 }
 
-/// What is under way and may begin, node by node.
+/// The transfers in progress and the planned changes, by node.
 #[derive(Debug, Default)]
 struct Batches {
     under_way: BTreeMap<NodeId, usize>,
@@ -38,8 +40,8 @@ struct Batches {
     hand_over: Vec<Slot>,
 }
 
-/// What to change next so that each slot comes to have so many nodes, as the assigner wants it. Nothing while that is so, or all that may be
-/// under way is.
+/// Returns the next changes toward the assigner's target for this replica count. Returns none if
+/// the target is reached or the transfer limits are.
 pub fn next(table: &Table, copies: usize, refill: Refill) -> Vec<Change> {
     let mut batches = Batches::default();
     for (_, row) in table.rows() {
@@ -58,7 +60,7 @@ pub fn next(table: &Table, copies: usize, refill: Refill) -> Vec<Change> {
     changes
 }
 
-/// The slots of which nobody need keep what it once had.
+/// Returns the change that forgets the previous replicas of settled slots.
 pub fn settled(table: &Table) -> Option<Change> {
     let rows = table.rows();
     let kept = rows.filter(|(_, row)| row.is_settled() && !row.keepers.is_empty());
@@ -66,14 +68,14 @@ pub fn settled(table: &Table) -> Option<Change> {
     (!slots.is_empty()).then_some(Change::Settled(slots))
 }
 
-/// Who is being made something for this slot.
+/// Returns the nodes to which this slot is being transferred.
 fn under_way(row: &Row) -> impl Iterator<Item = NodeId> {
     let learner = row.learner().map(|learner| learner.node);
     let successor = row.from.map(|_| row.owner);
     learner.into_iter().chain(successor)
 }
 
-/// Nodes that have their first slots take part from here on.
+/// Returns the changes that activate joining nodes that have their first slots.
 fn begun(table: &Table) -> Vec<Change> {
     let joining = table.nodes().iter();
     let joining = joining.filter(|node| node.roles.data && node.state == NodeState::Join);
@@ -97,7 +99,7 @@ impl Batches {
             return;
         }
         let is_full = holders > wanted.copies.len();
-        // One that takes another's place is no refill.
+        // Replacing an existing replica is not a refill.
         let may_copy = refill == Refill::All || is_full || holders == 1;
         if row.owner != wanted.owner {
             if may_copy || row.is_copied_by(wanted.owner) {
@@ -122,7 +124,8 @@ impl Batches {
         }
     }
 
-    /// All copies are there; some may be too many, and another may be first.
+    /// Handles a slot that has all its target replicas. It may have surplus ones, or the wrong
+    /// first replica.
     fn settle(&mut self, slot: Slot, row: &Row, wanted: &Wanted) {
         if !row.is_complete || row.learner().is_some() {
             return;
@@ -136,7 +139,8 @@ impl Batches {
         }
     }
 
-    /// Only a first replica can take a slot over.
+    /// Moves a slot toward its target owner, which must become the first replica before it can take
+    /// over.
     fn move_to(&mut self, target: NodeId, slot: Slot, row: &Row) {
         if !row.is_complete {
             return;
@@ -165,7 +169,7 @@ impl Batches {
         }
     }
 
-    /// Takes a place for one more slot under way to this node.
+    /// Reserves one more slot transfer to this node, if the limit allows.
     fn has_room(&mut self, node: NodeId) -> bool {
         let under_way = self.under_way.entry(node).or_default();
         let has_room = *under_way < limits::SLOTS_UNDER_WAY_MAX;

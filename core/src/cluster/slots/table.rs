@@ -1,7 +1,8 @@
-//! The table that meta commits: which nodes and sessions there are, and who has each slot.
+//! The slot table that meta commits: the live nodes and sessions, and the assignment of each slot.
 //!
-//! Every node acts on the newest table it knows, and on nothing older; it may have missed any number before. What a message between nodes is
-//! judged by is its slot's counter, never the epoch: most tables change nothing about most slots.
+//! Every node acts only on the latest table it knows, and may have skipped any number of earlier
+//! ones. Peer messages are fenced by their slot's epoch, never by the table version, because most
+//! tables leave most slots unchanged.
 
 use std::sync::Arc;
 
@@ -14,125 +15,135 @@ use crate::model::names::{DataInfoId, Incarnation, NodeId};
 
 mod wire;
 
-/// The number of a table: higher ones replace lower ones.
+/// The version of a slot table. A higher version replaces a lower one.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Epoch {
-    /// Grows when an operator begins anew from one node after a disaster: what the lost metas still say is refused.
+    /// Increases when an operator recovers the cluster from one node. This fences the lost meta
+    /// nodes.
     pub generation: u32,
-    /// Grows with each table of a generation.
+    /// Increases with each table within a generation.
     pub number: u64,
 }
 
-/// The number of a slot's ownership: grows whenever the slot goes to another node, back, or to a new life of its owner. It is the fence of
-/// all that nodes say about a slot.
+/// A slot's ownership epoch, which fences all messages about the slot. It increases whenever the
+/// slot moves to another node or to a new incarnation of its owner.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Counter(pub u64);
 
-/// How far a node is in the cluster. One that is down is in no table.
+/// The membership state of a node. A node that is down is not in the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeState {
     /// Owns nothing until slots are moved to it.
     Join,
-    /// Has its part.
+    /// Has its share of the slots.
     Working,
-    /// Hands its slots over, and gets no more.
+    /// Is handing its slots over, and gets no new ones.
     Leaving,
 }
 
-/// A node that is up.
+/// A live node in the slot table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
-    /// Which.
+    /// The node id.
     pub id: NodeId,
-    /// Which of its lives.
+    /// The node's incarnation.
     pub incarnation: Incarnation,
-    /// What it does.
+    /// The node's roles.
     pub roles: Roles,
-    /// Its part of the slots beside the others': its data cores.
+    /// The node's relative share of the slots: its number of data cores.
     pub weight: u16,
-    /// How far it is.
+    /// The membership state.
     pub state: NodeState,
-    /// Its process went on with all that its former life had written down, or had all the time.
+    /// Whether this incarnation has the previous one's data, restored from the journal or retained
+    /// in memory.
     pub remembers: bool,
 }
 
-/// A session that is up: an owner that takes over waits for its word, and what another life of it says is refused.
+/// A live session. A new owner waits for its resync, and messages from its other incarnations are
+/// refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionNode {
-    /// On which node.
+    /// The session's node.
     pub node: NodeId,
-    /// Which of its lives.
+    /// The session's incarnation.
     pub incarnation: Incarnation,
 }
 
-/// A node that follows the owner of a slot without being waited for.
+/// An asynchronous replica of a slot. The owner does not wait for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Follower {
-    /// Which.
+    /// The replica's node.
     pub node: NodeId,
-    /// The table that made it what it is: a report about an earlier time promotes nobody.
+    /// The table version that gave the node this role. A report from before it cannot promote the
+    /// node.
     pub since: Epoch,
-    /// It is being brought level to become the first replica; the others stay a little behind.
+    /// Whether the node is catching up to become the first replica. Other followers lag slightly.
     pub is_learner: bool,
 }
 
-/// A node that had a slot when it went down, and may still have it when it is back.
+/// A node that had a slot when it went down, and may still have the data when it returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Keeper {
-    /// Which.
+    /// The node.
     pub node: NodeId,
-    /// How much of it.
+    /// How much of the data it had.
     pub has: Kept,
 }
 
-/// How much of a slot a node had when it went down.
+/// How much of a slot's data a node had when it went down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Kept {
-    /// All that was ever told.
+    /// Everything that was ever sent to sessions.
     All,
-    /// All that was told until then, while the owner seemed to go on.
+    /// Everything sent to sessions until then, but the owner appeared to continue.
     Most,
-    /// A little less: it followed without being waited for.
+    /// Slightly less, because it was an asynchronous follower.
     Some,
 }
 
-/// Who has one slot.
+/// The assignment of one slot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Row {
-    /// Who decides about its services.
+    /// The node that applies changes to the slot's services.
     pub owner: NodeId,
-    /// The number of this ownership.
+    /// The ownership epoch.
     pub counter: Counter,
-    /// The owner was first replica when it took over: it has all that was ever told.
+    /// Whether the owner was first replica when it took over, and so has everything that was ever
+    /// sent to sessions.
     pub is_whole: bool,
-    /// The owner has reported that it has all that the former owners told, or all that sessions declared: it answers for the slot.
+    /// Whether the owner has reported that it serves the slot: it has everything from the previous
+    /// owners, or every session's resync.
     pub is_complete: bool,
-    /// Who hands the slot over to the owner; nobody once the owner has reported that it is complete, or if this one is down.
+    /// The node that is handing the slot over. `None` once the owner has finished the takeover, or
+    /// if that node is down.
     pub from: Option<NodeId>,
-    /// Has everything before anybody is told, and alone succeeds as whole.
+    /// The synchronous replica. It has each change before any session does, and is the only node
+    /// that can take over cleanly.
     pub first_replica: Option<NodeId>,
-    /// Further replicas and learners.
+    /// The asynchronous replicas and the learner.
     pub followers: Vec<Follower>,
-    /// Who else had it, the best first: needed where the last owner that had everything leaves no copy behind. Nobody once an owner, or another
-    /// first replica, has everything.
+    /// The nodes that had the slot before, most complete first. They are needed if the last
+    /// complete owner leaves no replica. Cleared once an owner or a new first replica has
+    /// everything.
     pub keepers: Vec<Keeper>,
 }
 
-/// Who is up and who has what.
+/// The live nodes and the assignment of every slot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "wire::Parts", into = "wire::Parts")]
 pub struct Table {
     pub(super) epoch: Epoch,
-    /// In the order of their ids.
+    /// Sorted by id.
     pub(super) nodes: Vec<Node>,
-    /// In the order of their nodes.
+    /// Sorted by node id.
     pub(super) sessions: Vec<SessionNode>,
     pub(super) count: SlotCount,
-    /// One for each slot, in parts of [`PART`]. A change touches few, and every core has a table: what is the same is there once.
+    /// One row per slot, in chunks of [`CHUNK_ROWS`]. Every core has a table and a change touches
+    /// few rows, so unchanged chunks are shared.
     rows: Vec<Arc<[Row]>>,
 }
 
@@ -158,11 +169,11 @@ pub enum InvalidSlotTable {
     SlotCount(#[from] InvalidSlotCount),
 }
 
-/// Rows of a table that the next one shares if none of them changed.
+/// The number of rows in a chunk, which the next table shares if none of them changed.
 const PART: usize = 64;
 
 impl Epoch {
-    /// Of the next table.
+    /// Returns the version of the next table.
     pub fn next(self) -> Self {
         Self {
             number: self.number.saturating_add(1),
@@ -172,15 +183,16 @@ impl Epoch {
 }
 
 impl Counter {
-    /// Of the first ownership there is.
+    /// The first epoch.
     pub const FIRST: Self = Self(1);
 
-    /// Of the next ownership.
+    /// Returns the next epoch.
     pub fn next(self) -> Self {
         Self(self.0.saturating_add(1))
     }
 
-    /// Of a slot's first ownership in this generation: above all that earlier ones gave.
+    /// Returns a slot's first epoch in this generation, which exceeds all epochs of earlier
+    /// generations.
     pub fn first_of(generation: u32) -> Self {
         match generation {
             0 => Self::FIRST,
@@ -190,7 +202,7 @@ impl Counter {
 }
 
 impl Row {
-    /// Of a slot that this node has from the beginning, alone.
+    /// Creates the row of a slot that this node has owned from the start, without replicas.
     pub fn of(owner: NodeId) -> Self {
         Self {
             owner,
@@ -204,7 +216,7 @@ impl Row {
         }
     }
 
-    /// Whether this node had the slot and may still have it.
+    /// Returns whether this node had the slot and may still have its data.
     pub fn is_kept_by(&self, node: NodeId) -> bool {
         self.kept_by(node).is_some()
     }
@@ -214,25 +226,27 @@ impl Row {
         keeper.map(|keeper| keeper.has)
     }
 
-    /// Whether somebody answers for the slot, and somebody else could take it over.
+    /// Returns whether the owner serves the slot and a first replica could take it over.
     pub fn is_settled(&self) -> bool {
         self.is_complete && self.first_replica.is_some()
     }
 
-    /// Whether the owner waits for the word of every session: it took over, and nobody hands it what the last owner had.
+    /// Returns whether the owner waits for every session's resync, because it took over without a
+    /// handoff.
     pub fn awaits_sessions(&self) -> bool {
         !self.is_complete && self.from.is_none()
     }
 
-    /// Whether this node had more of the slot than its owner, which has not got everything yet.
+    /// Returns whether this node had more of the slot's data than an owner that is still
+    /// recovering.
     pub(super) fn had_more(&self, node: NodeId) -> bool {
         let of_owner = self.kept_by(self.owner);
         let had_more = |had: Kept| of_owner.is_none_or(|has| had < has);
         !self.is_complete && !self.is_whole && self.kept_by(node).is_some_and(had_more)
     }
 
-    /// Who had as much of the slot as its owner, which has not got everything yet, or more: which of them was the last to tell anything is not
-    /// known here.
+    /// Returns the nodes that had at least as much of the slot's data as an owner that is still
+    /// recovering. The table does not show which of them served the slot last.
     pub fn rivals(&self) -> impl Iterator<Item = NodeId> + '_ {
         let of_owner = self.kept_by(self.owner);
         let is_rival = move |keeper: &&Keeper| {
@@ -243,22 +257,23 @@ impl Row {
         rivals.filter(move |_| !has_all).map(|keeper| keeper.node)
     }
 
-    /// The part of a node that follows the owner, without being the first replica.
+    /// Returns this node's entry if it is an asynchronous follower or the learner.
     pub fn follower(&self, node: NodeId) -> Option<&Follower> {
         self.followers.iter().find(|follower| follower.node == node)
     }
 
-    /// Who is being brought level.
+    /// Returns the follower that is catching up to become the first replica.
     pub fn learner(&self) -> Option<&Follower> {
         self.followers.iter().find(|follower| follower.is_learner)
     }
 
-    /// Whether a node has a copy, or is getting one; the owner has the original.
+    /// Returns whether this node has or is receiving a replica. The owner does not count.
     pub fn is_copied_by(&self, node: NodeId) -> bool {
         self.first_replica == Some(node) || self.follower(node).is_some()
     }
 
-    /// All nodes that have the slot: the owner, the first replica, the others.
+    /// Iterates over all nodes that have the slot: the owner, the first replica, then the
+    /// followers.
     pub fn holders(&self) -> impl Iterator<Item = NodeId> + '_ {
         let followers = self.followers.iter().map(|follower| follower.node);
         [self.owner]
@@ -269,10 +284,11 @@ impl Row {
 }
 
 impl Table {
-    /// A table of these parts, in any order; a row for each slot, in theirs.
+    /// Creates a table. Nodes and sessions may be in any order; `rows` has one row per slot, in
+    /// slot order.
     ///
     /// # Panics
-    /// If the number of rows is none that [`SlotCount`] can be, or a node or session is there twice.
+    /// If the number of rows is not a valid [`SlotCount`], or a node or session appears twice.
     pub fn new(epoch: Epoch, nodes: Vec<Node>, sessions: Vec<SessionNode>, rows: Vec<Row>) -> Self {
         match Self::checked(epoch, nodes, sessions, rows) {
             Ok(table) => table,
@@ -280,10 +296,11 @@ impl Table {
         }
     }
 
-    /// The first table: each slot as it is wanted, with all its holders level, as nobody has anything yet.
+    /// Creates a table directly from a target assignment. All replicas are in sync, since there is
+    /// no data yet.
     ///
     /// # Panics
-    /// As [`Self::new`].
+    /// As [`Self::new`] does.
     pub fn founded(nodes: Vec<Node>, sessions: Vec<SessionNode>, wanted: &[Wanted]) -> Self {
         let epoch = Epoch::default();
         let rows = wanted.iter().map(|Wanted { owner, copies }| Row {
@@ -302,28 +319,28 @@ impl Table {
         Self::new(epoch, nodes, sessions, rows.collect())
     }
 
-    /// Its number.
+    /// Returns the table's version.
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// Every node that is up, in the order of their ids.
+    /// Returns the live nodes, sorted by id.
     pub fn nodes(&self) -> &[Node] {
         &self.nodes
     }
 
-    /// The node with this id, if it is up.
+    /// Returns the node with this id, if it is up.
     pub fn node(&self, id: NodeId) -> Option<&Node> {
         let place = self.nodes.binary_search_by_key(&id, |node| node.id).ok()?;
         Some(&self.nodes[place])
     }
 
-    /// Every session that is up, in the order of their nodes.
+    /// Returns the live sessions, sorted by node id.
     pub fn sessions(&self) -> &[SessionNode] {
         &self.sessions
     }
 
-    /// The life in which a node's session is up.
+    /// Returns the incarnation of a node's session, if it is up.
     pub fn session(&self, node: NodeId) -> Option<Incarnation> {
         let found = self
             .sessions
@@ -331,12 +348,12 @@ impl Table {
         Some(self.sessions[found.ok()?].incarnation)
     }
 
-    /// How many slots there are.
+    /// Returns the number of slots.
     pub fn count(&self) -> SlotCount {
         self.count
     }
 
-    /// The slot of a service.
+    /// Returns the slot of a service.
     pub fn slot_of(&self, data_info_id: &DataInfoId) -> Slot {
         self.count.slot_of(data_info_id.ring_hash())
     }
@@ -351,14 +368,15 @@ impl Table {
         &self.rows[slot.index() / PART][slot.index() % PART]
     }
 
-    /// Who has which slot, in order.
+    /// Iterates over the slots and their rows, in order.
     pub fn rows(&self) -> impl Iterator<Item = (Slot, &Row)> {
         self.count
             .slots()
             .zip(self.rows.iter().flat_map(|part| &**part))
     }
 
-    /// The slots of which something else is true here than in a table of as many; those that both share are not looked at.
+    /// Iterates over the slots whose rows differ from `former`, a table with the same slot count.
+    /// Shared chunks are skipped.
     pub fn changed_since<'a>(&'a self, former: &'a Self) -> impl Iterator<Item = Slot> + 'a {
         let parts = self.rows.iter().zip(&former.rows).enumerate();
         let parts = parts.filter(|(_, (part, before))| !Arc::ptr_eq(part, before));

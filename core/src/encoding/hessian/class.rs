@@ -12,7 +12,8 @@ pub struct Class<'a> {
     pub(super) is_expected: bool,
 }
 
-/// A definition that most peers send byte for byte, so that comparing it once stands for reading it.
+/// A class definition that most peers send byte for byte, so that one comparison can replace
+/// parsing it.
 #[derive(Clone, Copy, Debug)]
 pub struct Definition {
     bytes: &'static [u8],
@@ -21,7 +22,7 @@ pub struct Definition {
 }
 
 impl Definition {
-    /// The definition of this class; `bytes` are what [`definition`] makes of it.
+    /// Creates the definition of a class. `bytes` is the result of [`definition`] for it.
     pub const fn new(
         bytes: &'static [u8],
         name: &'static str,
@@ -38,12 +39,12 @@ impl Definition {
         }
     }
 
-    /// Its bytes.
+    /// Returns the encoded definition.
     pub fn bytes(&self) -> &'static [u8] {
         self.bytes
     }
 
-    /// The class, at its place among those of a message.
+    /// Returns the class with this index among a message's definitions.
     pub(super) fn class(&'static self, index: usize) -> Class<'static> {
         let field_count = self.fields.len();
         let fields_at = 1 + int_len(self.name.len()) + self.name.len() + int_len(field_count);
@@ -58,27 +59,28 @@ impl Definition {
 }
 
 impl<'a> Class<'a> {
-    /// Its place among the class definitions of the message.
+    /// Returns the index among the message's class definitions.
     pub fn index(&self) -> usize {
         self.index
     }
 
-    /// The class name as it was sent.
+    /// Returns the class name as it was sent.
     pub fn name(&self) -> &'a [u8] {
         self.name
     }
 
-    /// How many fields an object of it has.
+    /// Returns the number of fields.
     pub fn field_count(&self) -> usize {
         self.field_count
     }
 
-    /// Whether its definition is one of those that were expected: its fields are known, and their order.
+    /// Returns whether this is one of the expected definitions, whose fields and their order are
+    /// known.
     pub fn is_expected(&self) -> bool {
         self.is_expected
     }
 
-    /// The names of its fields, in the order in which an object has their values.
+    /// Iterates over the field names, in the order of an object's values.
     pub fn fields(&self) -> impl Iterator<Item = Text<'a>> + use<'a> {
         let mut rest = self.fields;
         (0..self.field_count).map_while(move |_| {
@@ -89,9 +91,9 @@ impl<'a> Class<'a> {
     }
 }
 
-/// The bytes of a class definition, for a constant: `[u8; definition_len(NAME, FIELDS)]`.
+/// Encodes a class definition as a constant of type `[u8; definition_len(NAME, FIELDS)]`.
 ///
-/// Every message of ours starts with the same definition each time: Node clients may cache them.
+/// Each of our messages always starts with the same definition, because Node clients may cache it.
 pub const fn definition<const N: usize>(name: &str, fields: &[&str]) -> [u8; N] {
     let mut out = [0; N];
     out[0] = b'O';
@@ -112,7 +114,7 @@ pub const fn definition<const N: usize>(name: &str, fields: &[&str]) -> [u8; N] 
     out
 }
 
-/// How many bytes [`definition`] takes.
+/// Returns the length of the result of [`definition`].
 pub const fn definition_len(name: &str, fields: &[&str]) -> usize {
     let mut len = 1 + int_len(name.len()) + name.len() + int_len(fields.len());
     let mut field = 0;

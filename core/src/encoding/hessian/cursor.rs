@@ -1,19 +1,19 @@
-//! The forms of single values: numbers, texts and binary data, each checked against what is there.
+//! Bounds-checked decoding of scalar values, strings and binary data.
 
 use super::text::unit_at;
 use super::{HessianError, Text};
 
 pub(super) type Result<T, E = HessianError> = std::result::Result<T, E>;
 
-/// A place in a body.
+/// A read position in a body.
 #[derive(Clone, Debug)]
 pub(super) struct Cursor<'a> {
     bytes: &'a [u8],
-    /// The offset of the next byte; never behind the end.
+    /// The offset of the next byte. It never exceeds the length.
     pub(super) at: usize,
 }
 
-/// A value that is complete in itself and no text.
+/// A self-contained value other than a string.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Scalar {
     Null,
@@ -29,12 +29,12 @@ impl<'a> Cursor<'a> {
         Self { bytes, at: 0 }
     }
 
-    /// The bytes that were read since this offset.
+    /// Returns the bytes read since this offset.
     pub(super) fn since(&self, begin: usize) -> &'a [u8] {
         &self.bytes[begin..self.at]
     }
 
-    /// The bytes that are left.
+    /// Returns the unread bytes.
     pub(super) fn rest(&self) -> &'a [u8] {
         &self.bytes[self.at..]
     }
@@ -80,7 +80,7 @@ impl<'a> Cursor<'a> {
         self.int_after(tag)
     }
 
-    /// A length that is an int; what it counts takes at least a byte each.
+    /// Reads an int as a length. Each counted item takes at least one byte.
     pub(super) fn length(&mut self, what: &'static str, limit: usize) -> Result<usize> {
         let at = self.at;
         let length = self.int()?;
@@ -154,7 +154,7 @@ impl<'a> Cursor<'a> {
         Ok(Some(scalar))
     }
 
-    /// Reads a string whose first byte was read.
+    /// Reads a string whose tag has been read.
     pub(super) fn text_after(&mut self, first_tag: u8) -> Result<Text<'a>> {
         let begin = self.at - 1;
         let (mut tag, mut units, mut chunks) = (first_tag, 0, 0);
@@ -180,7 +180,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Reads over the characters of this many UTF-16 units.
+    /// Skips this many UTF-16 units.
     pub(super) fn units(&mut self, count: usize) -> Result<()> {
         let have = self.bytes.len() - self.at;
         let Some(plain) = self.bytes[self.at..].get(..count) else {
@@ -213,7 +213,7 @@ impl<'a> Cursor<'a> {
         Ok(())
     }
 
-    /// Reads binary data whose first byte was read, piece by piece.
+    /// Reads binary data whose tag has been read, chunk by chunk.
     pub(super) fn binary_after(
         &mut self,
         first_tag: u8,

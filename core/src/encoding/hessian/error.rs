@@ -1,6 +1,6 @@
-//! Why bytes are no Hessian value, with the place.
+//! Hessian decoding errors, with their offsets.
 
-/// What is wrong with a Hessian body, and at which byte of it.
+/// An error in a Hessian body, and the offset at which it was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(
     missing_docs,
@@ -13,17 +13,17 @@ pub enum HessianError {
     /// No value begins with this byte in the 3.x dialect.
     #[error("unknown tag {tag:#04x} at offset {at}")]
     UnknownTag { at: usize, tag: u8 },
-    /// A value of another type stands where `wanted` belongs.
+    /// A value of another type was found where `wanted` was expected.
     #[error("tag {tag:#04x} instead of {wanted} at offset {at}")]
     Unexpected {
         at: usize,
         tag: u8,
         wanted: &'static str,
     },
-    /// A byte of a text is not what the 1 to 3 bytes of a UTF-16 unit allow.
+    /// A byte in a string is not valid in the 1 to 3 bytes of a UTF-16 unit.
     #[error("invalid byte {byte:#04x} in a string at offset {at}")]
     BadText { at: usize, byte: u8 },
-    /// A length or count is negative, or larger than what could still follow.
+    /// A length or count is negative, or larger than the remaining input allows.
     #[error("{what} {length}: must be 0 to {limit} at offset {at}")]
     BadLength {
         at: usize,
@@ -31,7 +31,7 @@ pub enum HessianError {
         length: i64,
         limit: usize,
     },
-    /// An index points behind the end of its table.
+    /// An index is beyond the end of its table.
     #[error("{table} index {index} is out of range ({len} defined) at offset {at}")]
     BadIndex {
         at: usize,
@@ -54,7 +54,7 @@ pub enum HessianError {
 }
 
 impl HessianError {
-    /// The byte of the body at which the fault was found.
+    /// Returns the offset in the body at which the error was found.
     pub fn offset(&self) -> usize {
         match *self {
             Self::End { at, .. }

@@ -1,4 +1,4 @@
-//! The heads of lists, maps and objects, and the tables that they fill: classes, types, and where each value begins.
+//! Decodes the headers of lists, maps and objects, and fills the class, type and reference tables.
 
 use super::cursor::Result;
 use super::reader::{List, Reader};
@@ -8,7 +8,7 @@ use crate::limits::{
 };
 
 impl<'a> Reader<'a> {
-    /// Reads the class definitions in front of a value.
+    /// Reads the class definitions before a value.
     pub(super) fn definitions(&mut self) -> Result<()> {
         while self.cursor.peek()? == b'O' {
             if !self.expected_definition() {
@@ -19,7 +19,8 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Takes a definition over that is one of those expected; or reads nothing and says false.
+    /// Consumes the next definition if it is an expected one. Otherwise reads nothing and returns
+    /// false.
     fn expected_definition(&mut self) -> bool {
         let rest = self.cursor.rest();
         let mut expected = self.expected.iter();
@@ -79,7 +80,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Reads the head of an object whose first byte was read.
+    /// Reads the header of an object whose tag has been read.
     pub(super) fn object_after(&mut self) -> Result<Class<'a>> {
         self.begin_referable();
         let at = self.cursor.at;
@@ -90,7 +91,7 @@ impl<'a> Reader<'a> {
             .ok_or_else(|| self.bad_index(at, "class", index.into(), self.classes.len()))
     }
 
-    /// Reads the head of a list whose first byte was read.
+    /// Reads the header of a list whose tag has been read.
     pub(super) fn list_after(&mut self, tag: u8) -> Result<List<'a>> {
         self.begin_referable();
         if tag == b'v' {
@@ -131,13 +132,13 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Reads the head of a map whose first byte was read, with its type.
+    /// Reads the header of a map whose tag has been read, and returns its type.
     pub(super) fn map_after(&mut self) -> Result<Option<&'a [u8]>> {
         self.begin_referable();
         self.type_name()
     }
 
-    /// Reads a reference whose first byte was read: which list, map or object of those that have begun.
+    /// Reads a reference whose tag has been read, and returns the index of the list, map or object.
     pub(super) fn reference_after(&mut self, tag: u8) -> Result<usize> {
         let at = self.cursor.at;
         let index = match tag {
@@ -171,7 +172,8 @@ impl<'a> Reader<'a> {
                 }
                 Ok(Some(name))
             }
-            // `T` is an old spelling of `u`; so is it read by all, even where a map begins with the key `true`.
+            // `T` is an old spelling of `u`. All implementations read it so, even when a map starts
+            // with the key `true`.
             b'u' | b'T' => {
                 self.cursor.at += 1;
                 self.known_type().map(Some)

@@ -1,7 +1,8 @@
-//! Values out of the bytes of a peer that may be hostile.
+//! A pull parser for Hessian from untrusted peers.
 //!
-//! The caller asks for what it expects and skips what it does not know. Lists, maps and objects take a place in the
-//! reference table when they begin; class definitions may stand in front of any value. Both hold while skipping, too.
+//! The caller reads the values that it expects and skips the rest. Lists, maps and objects enter
+//! the reference table when they start, and class definitions may precede any value. Both also
+//! apply while skipping.
 
 use super::cursor::{Cursor, Result, Scalar};
 use super::spill::Spill;
@@ -15,37 +16,38 @@ pub struct Reader<'a> {
     pub(super) expected: &'static [Definition],
     values_left: usize,
     repeated_bytes_left: usize,
-    /// Inside a value that is read again through a reference: it has its places in the tables already.
+    /// Whether a value is being reread through a reference. Its table entries then already exist.
     pub(super) is_repeating: bool,
     pub(super) classes: Spill<Class<'a>, 4>,
     pub(super) types: Spill<&'a [u8], 2>,
-    /// Where each list, map and object begins.
+    /// The start offset of each list, map and object.
     pub(super) references: Spill<u32, 8>,
 }
 
-/// A list of which the items are being read.
+/// A list whose items are being read.
 #[derive(Clone, Copy, Debug)]
 pub struct List<'a> {
     pub(super) type_name: Option<&'a [u8]>,
-    /// Announced items that were not read yet; nothing if the list only has an end.
+    /// The number of unread items, or `None` if the list has only an end marker.
     pub(super) left: Option<usize>,
     pub(super) has_end: bool,
 }
 
 impl List<'_> {
-    /// How many items are still to come, if the list says so. Never more than there are bytes.
+    /// Returns the number of remaining items, if the list declares its length. It never exceeds the
+    /// remaining bytes.
     pub fn left(&self) -> Option<usize> {
         self.left
     }
 }
 
 impl<'a> Reader<'a> {
-    /// A reader at the beginning of a body.
+    /// Creates a reader at the start of a body.
     pub fn new(bytes: &'a [u8]) -> Self {
         Self::expecting(bytes, &[])
     }
 
-    /// The same, of a body that most probably has these class definitions.
+    /// Creates a reader for a body that probably has these class definitions.
     pub fn expecting(bytes: &'a [u8], expected: &'static [Definition]) -> Self {
         Self {
             cursor: Cursor::new(bytes),
@@ -59,12 +61,12 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The offset of the next byte.
+    /// Returns the offset of the next byte.
     pub fn offset(&self) -> usize {
         self.cursor.at
     }
 
-    /// Reads a string, or nothing for null.
+    /// Reads a string, or `None` for null.
     pub fn text(&mut self) -> Result<Option<Text<'a>>> {
         let tag = self.tag()?;
         match tag {
@@ -74,7 +76,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads a whole number, or nothing for null. Takes what Java takes for a field of type `long`.
+    /// Reads an integer, or `None` for null. Accepts what Java accepts for a `long` field.
     #[expect(clippy::cast_possible_truncation, reason = "Java truncates, too")]
     pub fn long(&mut self) -> Result<Option<i64>> {
         let tag = self.tag()?;
@@ -88,7 +90,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads true or false, or nothing for null. Takes what Java takes for a field of type `boolean`.
+    /// Reads a boolean, or `None` for null. Accepts what Java accepts for a `boolean` field.
     pub fn boolean(&mut self) -> Result<Option<bool>> {
         let tag = self.tag()?;
         match self.cursor.scalar_after(tag)? {
@@ -101,7 +103,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads bytes, if some are next.
+    /// Reads binary data if it is the next value.
     pub fn binary(&mut self) -> Result<Option<Vec<u8>>> {
         self.definitions()?;
         if !matches!(self.cursor.peek()?, 0x20..=0x2f | b'B' | b'b') {
@@ -114,7 +116,8 @@ impl<'a> Reader<'a> {
         Ok(Some(bytes))
     }
 
-    /// Begins an object, or nothing for null. One value per field of its class follows.
+    /// Starts reading an object, or returns `None` for null. One value per field of its class
+    /// follows.
     pub fn object(&mut self) -> Result<Option<Class<'a>>> {
         match self.tag()? {
             b'N' => Ok(None),
@@ -123,7 +126,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Begins a list, or nothing for null. Its items are read as long as [`Reader::has_item`] says so.
+    /// Starts reading a list, or returns `None` for null. Read its items while [`Reader::has_item`]
+    /// returns true.
     pub fn list(&mut self) -> Result<Option<List<'a>>> {
         let tag = self.tag()?;
         match tag {
@@ -133,7 +137,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Whether another item of the list follows. Reads over the end of the list.
+    /// Returns whether another item follows. Consumes the list's end marker.
     pub fn has_item(&mut self, list: &mut List<'a>) -> Result<bool> {
         match &mut list.left {
             Some(0) if list.has_end => self.end(),
@@ -146,7 +150,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Begins a map, or nothing for null. Keys and values in turn follow, as long as [`Reader::has_entry`] says so.
+    /// Starts reading a map, or returns `None` for null. Read alternating keys and values while
+    /// [`Reader::has_entry`] returns true.
     pub fn map(&mut self) -> Result<Option<()>> {
         match self.tag()? {
             b'N' => Ok(None),
@@ -155,7 +160,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Whether another entry of the map follows. Reads over the end of the map.
+    /// Returns whether another entry follows. Consumes the map's end marker.
     pub fn has_entry(&mut self) -> Result<bool> {
         if self.cursor.peek()? != b'z' {
             return Ok(true);
@@ -164,9 +169,11 @@ impl<'a> Reader<'a> {
         Ok(false)
     }
 
-    /// Reads a value that may be a reference to an earlier one: `read` sees the value itself, wherever it stands.
+    /// Reads a value that may be a reference to an earlier one. `read` sees the value itself in
+    /// either case.
     ///
-    /// What references repeat is bounded in bytes; a caller must not follow a reference from within itself without end.
+    /// The bytes reread through references are bounded. The caller must not follow a self-reference
+    /// without limit.
     pub fn follow<T, E: From<HessianError>>(
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<T, E>,
@@ -188,7 +195,7 @@ impl<'a> Reader<'a> {
         Ok(value)
     }
 
-    /// Reads over a value of any kind.
+    /// Skips a value of any type.
     pub fn skip(&mut self) -> Result<()> {
         self.skip_nested(0)
     }
@@ -239,7 +246,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Reads the class definitions in front of a value, then the value's first byte.
+    /// Reads any class definitions, and then the value's tag.
     pub(super) fn tag(&mut self) -> Result<u8> {
         self.definitions()?;
         let Some(left) = self.values_left.checked_sub(1) else {

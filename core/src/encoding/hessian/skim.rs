@@ -1,23 +1,25 @@
-//! Values in their plainest forms, for whoever knows how a message is usually written.
+//! A fast path that reads values in their simplest encodings, for callers that know a message's
+//! usual layout.
 //!
-//! It keeps no tables and has no errors: what is otherwise, or wrong, is nothing here, and is left to the [`Reader`](super::Reader).
+//! It has no tables and no errors. Anything unusual or invalid yields `None`, and is left to the
+//! [`Reader`](super::Reader).
 
 use super::cursor::{Cursor, Scalar};
 
-/// What is left of a body.
+/// The unread part of a body.
 #[derive(Debug)]
 pub(crate) struct Skim<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Skim<'a> {
-    /// Passes these very bytes.
+    /// Consumes exactly these bytes.
     #[inline]
     pub(crate) fn pass<const N: usize>(&mut self, expected: &[u8; N]) -> Option<()> {
         let (first, rest) = self.0.split_first_chunk()?;
         (first == expected).then(|| self.0 = rest)
     }
 
-    /// Reads so many values in a row that are null, which is empty here, or ASCII of less than 128 letters. Their heads are ASCII too, so all is
-    /// checked at once.
+    /// Reads `N` consecutive values that are null, returned as empty, or ASCII strings of fewer
+    /// than 128 characters. Their headers are also ASCII, so everything is validated at once.
     #[inline]
     pub(crate) fn names<const N: usize>(&mut self) -> Option<[&'a str; N]> {
         let (mut places, mut end) = ([(0, 0); N], 0);
@@ -54,7 +56,7 @@ impl<'a> Skim<'a> {
         Some(value)
     }
 
-    /// Reads the head of a list without a type, of less than 256 items.
+    /// Reads the header of an untyped list with fewer than 256 items.
     #[inline]
     pub(crate) fn list(&mut self) -> Option<u8> {
         self.pass(b"Vn")?;
@@ -63,7 +65,7 @@ impl<'a> Skim<'a> {
         Some(len)
     }
 
-    /// Passes a text of ASCII in one chunk.
+    /// Skips a single-chunk ASCII string.
     #[inline]
     pub(crate) fn pass_text(&mut self) -> Option<()> {
         let (text, rest) = match *self.0 {
@@ -77,7 +79,8 @@ impl<'a> Skim<'a> {
     }
 }
 
-/// A word at a time, the last overlapping. The standard library takes up to 63 bytes one by one, which is most of what is looked at here.
+/// Checks a word at a time, with the last word overlapping. The standard library checks up to 63
+/// bytes one by one, and most inputs here are that short.
 #[inline]
 fn is_ascii(bytes: &[u8]) -> bool {
     let Some(last) = bytes.last_chunk() else {

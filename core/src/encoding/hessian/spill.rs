@@ -1,4 +1,5 @@
-//! A growing table whose first entries need no allocation: nearly every message has two classes and a few references.
+//! A growable table whose first entries are inline. Nearly every message has two classes and a few
+//! references.
 
 /// A table that allocates only beyond its first `N` entries.
 #[derive(Clone, Debug)]

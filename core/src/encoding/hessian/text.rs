@@ -1,30 +1,32 @@
-//! A Hessian string as it was received: what is passed on is never transcoded.
+//! A Hessian string as it was received, so that forwarded data is never transcoded.
 //!
-//! Strings are counted in UTF-16 units, and each unit is written on its own in 1 to 3 bytes (CESU-8), so a character beyond
-//! U+FFFF takes two times three bytes. Long strings come in chunks, each with its own head. Lone surrogates are legal.
+//! Lengths are counted in UTF-16 units, and each unit is encoded separately in 1 to 3 bytes
+//! (CESU-8), so a character beyond U+FFFF takes six bytes. Long strings are split into chunks, each
+//! with its own header. Lone surrogates are legal.
 
 use std::borrow::Cow;
 
-/// A validated string, borrowed with its tag and its chunk heads.
+/// A validated string, borrowed with its tag and chunk headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Text<'a> {
     pub(super) raw: &'a [u8],
     pub(super) units: usize,
-    /// Length of the first chunk's head.
+    /// The length of the first chunk's header.
     pub(super) head: usize,
     pub(super) chunks: usize,
 }
 
-/// A text has half a surrogate pair, which no Rust string can hold.
+/// A string contains half a surrogate pair, which a Rust string cannot hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("lone surrogate {unit:#06x}")]
 pub struct LoneSurrogate {
-    /// The unit that lacks its other half.
+    /// The unpaired unit.
     pub unit: u16,
 }
 
 impl<'a> Text<'a> {
-    /// The text at the head of bytes that were read before, and the bytes behind it; nothing if there is no text.
+    /// Splits the first string off previously validated bytes. Returns `None` if they do not start
+    /// with a string.
     pub fn split_first(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
         if let Some(short) = Self::split_first_short(bytes) {
             return Some(short);
@@ -54,7 +56,7 @@ impl<'a> Text<'a> {
         ))
     }
 
-    /// The form of nearly all names: up to 31 units, plain ASCII.
+    /// The fast path for nearly all names: up to 31 ASCII characters.
     fn split_first_short(bytes: &'a [u8]) -> Option<(Self, &'a [u8])> {
         let units = usize::from(*bytes.first().filter(|&&head| head <= 0x1f)?);
         let (raw, behind) = bytes.split_at_checked(1 + units)?;
@@ -67,22 +69,24 @@ impl<'a> Text<'a> {
         raw.is_ascii().then_some((text, behind))
     }
 
-    /// The bytes as received, tag and chunk heads included: can be written into another message as they are.
+    /// Returns the bytes as received, including the tag and chunk headers. They can be copied into
+    /// another message.
     pub fn raw(&self) -> &'a [u8] {
         self.raw
     }
 
-    /// Its length in UTF-16 units.
+    /// Returns the length in UTF-16 units.
     pub fn units(&self) -> usize {
         self.units
     }
 
-    /// Whether it has no units.
+    /// Returns whether the string is empty.
     pub fn is_empty(&self) -> bool {
         self.units == 0
     }
 
-    /// The encoded units of a text of one chunk; empty for one of many chunks, which no name is.
+    /// Returns the encoded units of a single-chunk string. Empty for a multi-chunk string, which is
+    /// too long to be a name.
     pub fn payload(&self) -> &'a [u8] {
         if self.chunks == 1 {
             &self.raw[self.head..]
@@ -91,7 +95,7 @@ impl<'a> Text<'a> {
         }
     }
 
-    /// The text, borrowed where it is plain UTF-8, with surrogate pairs joined.
+    /// Decodes the string, joining surrogate pairs. It is borrowed if it is already valid UTF-8.
     pub fn to_str(&self) -> Result<Cow<'a, str>, LoneSurrogate> {
         if let Some(text) = self.as_utf8() {
             return Ok(Cow::Borrowed(text));
@@ -102,7 +106,8 @@ impl<'a> Text<'a> {
         })
     }
 
-    /// The text with U+FFFD in the place of lone surrogates: for eyes, never to be sent back.
+    /// Decodes the string with U+FFFD for lone surrogates. For display only; never send the result
+    /// back.
     pub fn to_string_lossy(&self) -> Cow<'a, str> {
         if let Some(text) = self.as_utf8() {
             return Cow::Borrowed(text);
@@ -115,7 +120,7 @@ impl<'a> Text<'a> {
         )
     }
 
-    /// Its UTF-16 units.
+    /// Iterates over the UTF-16 units.
     pub fn utf16(&self) -> impl Iterator<Item = u16> + use<'a> {
         Units {
             rest: self.raw,
@@ -131,7 +136,7 @@ impl<'a> Text<'a> {
     }
 }
 
-/// Walks over a validated text; ends where something is not as validated.
+/// An iterator over the units of a validated string. It stops at any invalid byte.
 struct Units<'a> {
     rest: &'a [u8],
     left_in_chunk: usize,
@@ -174,7 +179,8 @@ fn skip_units(mut bytes: &[u8], units: usize) -> Option<&[u8]> {
     Some(bytes)
 }
 
-/// The unit at the head of `bytes` and how many bytes it takes; nothing if the bytes are no unit.
+/// Decodes the first unit of `bytes`, and returns it with its length. Returns `None` if it is
+/// invalid.
 pub(super) fn unit_at(bytes: &[u8]) -> Option<(u16, usize)> {
     let is_continuation = |byte: u8| byte & 0xc0 == 0x80;
     let low_bits = |byte: u8| u16::from(byte & 0x3f);

@@ -1,4 +1,5 @@
-//! Any Hessian body as a tree: for tests, fuzzing and tools. The messages are read without it.
+//! A Hessian body as a tree of values, for tests, fuzzing and tools. Message decoding does not use
+//! it.
 
 use super::cursor::Scalar;
 use super::text::unit_at;
@@ -7,49 +8,50 @@ use super::{Class, HessianError, Reader, Text, Writer};
 /// One Hessian value, borrowed from its body.
 #[derive(Clone, Debug)]
 pub enum Value<'a> {
-    /// Nothing.
+    /// Null.
     Null,
-    /// True or false.
+    /// A boolean.
     Bool(bool),
-    /// A number of 32 bits.
+    /// A 32-bit integer.
     Int(i32),
-    /// A number of 64 bits.
+    /// A 64-bit integer.
     Long(i64),
     /// A floating-point number.
     Double(f64),
-    /// Milliseconds since 1970.
+    /// A date in Unix milliseconds.
     Date(i64),
     /// A string.
     Text(Text<'a>),
-    /// Bytes, all chunks together.
+    /// Binary data, with all chunks joined.
     Binary(Vec<u8>),
     /// A list; arrays and sets are lists, too.
     List {
-        /// Its class, if it was named.
+        /// The type name, if present.
         type_name: Option<&'a [u8]>,
-        /// Its items.
+        /// The items.
         items: Vec<Self>,
     },
     /// A map.
     Map {
-        /// Its class, if it was named.
+        /// The type name, if present.
         type_name: Option<&'a [u8]>,
-        /// Its entries, in the order in which they were sent.
+        /// The entries, in the order in which they were sent.
         entries: Vec<(Self, Self)>,
     },
     /// An object.
     Object {
-        /// Its class.
+        /// The object's class.
         class: Class<'a>,
-        /// The values of the fields of its class.
+        /// The values of the class's fields.
         fields: Vec<Self>,
     },
-    /// The list, map or object that began as the so-manyth in the body, counted from 0; may be one around this value.
+    /// A reference to the list, map or object with this index in the body, from 0. It may enclose
+    /// this value.
     Reference(usize),
 }
 
 impl<'a> Value<'a> {
-    /// Reads the one value of a body. Bytes behind it are ignored, as Java does.
+    /// Decodes the single value of a body. Trailing bytes are ignored, as in Java.
     pub fn decode(body: &'a [u8]) -> Result<Self, HessianError> {
         Reader::new(body).value(0)
     }
@@ -132,7 +134,7 @@ impl From<Scalar> for Value<'_> {
     }
 }
 
-/// What was named in the body so far.
+/// The classes and types written so far.
 struct Tables<'v> {
     classes: Vec<&'v [u8]>,
     types: Vec<&'v [u8]>,
@@ -197,7 +199,8 @@ impl<'v> Encoder<'v, '_> {
         self.writer().end();
     }
 
-    /// The index of a type that was named before, or the name of one that was not. An empty name is no type.
+    /// Returns the index of a type that was already written, or the name of a new one. An empty
+    /// name means no type.
     fn known_type(&mut self, name: Option<&'v [u8]>) -> Option<Result<usize, String>> {
         let name = name.filter(|name| !name.is_empty())?;
         if let Some(index) = self.tables.types.iter().position(|known| *known == name) {

@@ -1,6 +1,6 @@
-//! Values into the buffer that will be sent, in the same bytes as the Java library writes them.
+//! Encodes Hessian values into a send buffer, byte for byte as the Java library does.
 
-/// Most units of one chunk of a string, and most bytes of one chunk of binary data.
+/// The maximum size of a chunk: UTF-16 units for a string, and bytes for binary data.
 pub(super) const CHUNK_MAX: usize = 0x8000;
 
 /// Appends Hessian values to a buffer.
@@ -10,27 +10,27 @@ pub struct Writer<'o> {
 }
 
 impl<'o> Writer<'o> {
-    /// A writer at the end of `out`.
+    /// Creates a writer that appends to `out`.
     pub fn new(out: &'o mut Vec<u8>) -> Self {
         Self { out }
     }
 
-    /// Bytes that are already Hessian: class definitions, texts as received.
+    /// Writes bytes that are already Hessian, such as class definitions or received strings.
     pub fn raw(&mut self, bytes: &[u8]) {
         self.out.extend_from_slice(bytes);
     }
 
-    /// Nothing.
+    /// Writes null.
     pub fn null(&mut self) {
         self.out.push(b'N');
     }
 
-    /// True or false.
+    /// Writes a boolean.
     pub fn boolean(&mut self, value: bool) {
         self.out.push(if value { b'T' } else { b'F' });
     }
 
-    /// A number of 32 bits.
+    /// Writes a 32-bit integer.
     pub fn int(&mut self, value: i32) {
         let [_, b1, b2, b3] = value.to_be_bytes();
         match value {
@@ -41,7 +41,7 @@ impl<'o> Writer<'o> {
         }
     }
 
-    /// A number of 64 bits.
+    /// Writes a 64-bit integer.
     pub fn long(&mut self, value: i64) {
         let [.., b5, b6, b7] = value.to_be_bytes();
         match value {
@@ -55,7 +55,7 @@ impl<'o> Writer<'o> {
         }
     }
 
-    /// A floating-point number.
+    /// Writes a floating-point number.
     #[expect(
         clippy::cast_possible_truncation,
         reason = "the casts are the tests for the short forms"
@@ -79,14 +79,14 @@ impl<'o> Writer<'o> {
         }
     }
 
-    /// A point in time, in milliseconds since 1970.
+    /// Writes a date given in Unix milliseconds.
     pub fn date(&mut self, ms: i64) {
         self.tagged(b'd', &ms.to_be_bytes());
     }
 
-    /// A string.
+    /// Writes a string.
     pub fn text(&mut self, text: &str) {
-        // Up to one chunk of ASCII, bytes and units are the same.
+        // Fast path: for one chunk of ASCII, bytes and units are the same.
         if text.len() <= CHUNK_MAX && text.is_ascii() {
             self.last_chunk_head(text.len());
             return self.out.extend_from_slice(text.as_bytes());
@@ -102,7 +102,7 @@ impl<'o> Writer<'o> {
         self.characters(chunk);
     }
 
-    /// A string or nothing.
+    /// Writes a string, or null.
     pub fn optional_text(&mut self, text: Option<&str>) {
         match text {
             Some(text) => self.text(text),
@@ -110,7 +110,7 @@ impl<'o> Writer<'o> {
         }
     }
 
-    /// A string of any UTF-16 units, lone surrogates too.
+    /// Writes a string of arbitrary UTF-16 units, including lone surrogates.
     pub fn utf16(&mut self, mut units: &[u16]) {
         while units.len() > CHUNK_MAX {
             let ends_in_half_a_pair = matches!(units[CHUNK_MAX - 1], 0xd800..=0xdbff);
@@ -124,7 +124,7 @@ impl<'o> Writer<'o> {
         self.units(units);
     }
 
-    /// Bytes.
+    /// Writes binary data.
     pub fn binary(&mut self, mut bytes: &[u8]) {
         while bytes.len() > CHUNK_MAX {
             let (chunk, rest) = bytes.split_at(CHUNK_MAX);
@@ -143,49 +143,50 @@ impl<'o> Writer<'o> {
         self.raw(bytes);
     }
 
-    /// The head of a list without a type; its items and [`Writer::end`] follow.
+    /// Starts an untyped list. Its items and [`Writer::end`] must follow.
     pub fn list(&mut self, len: usize) {
         self.out.push(b'V');
         self.list_len(len);
     }
 
-    /// The head of a list whose type is named for the first time in this message.
+    /// Starts a list whose type appears for the first time in this message.
     pub fn typed_list(&mut self, type_name: &str, len: usize) {
         self.out.push(b'V');
         self.type_name(type_name);
         self.list_len(len);
     }
 
-    /// The head of a list whose type was named before; its items follow, and no end.
+    /// Starts a list whose type was already written. Its items must follow, without an end marker.
     pub fn list_of_known_type(&mut self, type_index: usize, len: usize) {
         self.out.push(b'v');
         self.index(type_index);
         self.index(len);
     }
 
-    /// The head of a map without a type; its keys and values in turn and [`Writer::end`] follow.
+    /// Starts an untyped map. Alternating keys and values and [`Writer::end`] must follow.
     pub fn map(&mut self) {
         self.out.push(b'M');
     }
 
-    /// The head of a map whose type is named for the first time in this message.
+    /// Starts a map whose type appears for the first time in this message.
     pub fn typed_map(&mut self, type_name: &str) {
         self.out.push(b'M');
         self.type_name(type_name);
     }
 
-    /// The head of a map whose type was named before.
+    /// Starts a map whose type was already written.
     pub fn map_of_known_type(&mut self, type_index: usize) {
         self.out.extend(b"Mu");
         self.index(type_index);
     }
 
-    /// The end of a list or map.
+    /// Ends a list or map.
     pub fn end(&mut self) {
         self.out.push(b'z');
     }
 
-    /// A class definition whose names are known only here; see [`definition`](super::definition) for constants.
+    /// Writes a class definition that is known only at runtime. For constants, see
+    /// [`definition`](super::definition).
     pub fn class<'f>(&mut self, name: &str, fields: impl ExactSizeIterator<Item = &'f str>) {
         self.out.push(b'O');
         self.index(utf16_len(name));
@@ -194,13 +195,13 @@ impl<'o> Writer<'o> {
         fields.for_each(|field| self.text(field));
     }
 
-    /// The head of an object; the values of its fields follow.
+    /// Starts an object. The values of its fields must follow.
     pub fn object(&mut self, class_index: usize) {
         self.out.push(b'o');
         self.index(class_index);
     }
 
-    /// The list, map or object that began as the `index`th in this message.
+    /// Writes a reference to the list, map or object with this index in the message.
     pub fn reference(&mut self, index: u32) {
         match (u8::try_from(index), u16::try_from(index)) {
             (Ok(byte), _) => self.tagged(b'J', &[byte]),
@@ -227,7 +228,8 @@ impl<'o> Writer<'o> {
         match u8::try_from(len) {
             Ok(short) => self.tagged(b'n', &[short]),
             Err(_) => {
-                // A list of more items is longer than a frame can be, which is found when its frame is written.
+                // A longer list exceeds the frame size limit, which is detected when the frame is
+                // written.
                 let len = i32::try_from(len).unwrap_or(i32::MAX);
                 self.tagged(b'l', &len.to_be_bytes());
             }
@@ -277,7 +279,7 @@ impl<'o> Writer<'o> {
     }
 }
 
-/// How many bytes [`Writer::text`] appends.
+/// Returns the number of bytes that [`Writer::text`] appends.
 pub fn text_len(text: &str) -> usize {
     let (mut chunk, mut rest) = split_chunk(text);
     let mut len = 0;
@@ -289,7 +291,7 @@ pub fn text_len(text: &str) -> usize {
     len + head + characters_len(chunk)
 }
 
-/// The longest beginning that fits in a chunk, and the rest. A pair of surrogates is kept together, as Java does.
+/// Splits off the longest prefix that fits in a chunk. A surrogate pair is never split, as in Java.
 fn split_chunk(text: &str) -> (&str, &str) {
     if text.len() <= CHUNK_MAX {
         return (text, "");

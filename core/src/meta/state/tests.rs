@@ -1,4 +1,4 @@
-//! Commands one after the other, and what they leave.
+//! Tests of command sequences on the admin settings.
 
 use super::*;
 

@@ -1,11 +1,11 @@
-//! Where a client is, in as few bytes as that has: there are millions.
+//! A compact socket address, because a node stores millions of them.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
 
-/// An IP address and a port; a `SocketAddr` takes half as much again.
+/// An IP address and a port. A `SocketAddr` is 50 % larger.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(from = "SocketAddr", into = "SocketAddr")]
 pub struct Address {
@@ -14,7 +14,7 @@ pub struct Address {
 }
 
 impl Address {
-    /// The IP address alone.
+    /// Returns the IP address.
     pub fn ip(self) -> IpAddr {
         self.ip
     }

@@ -1,4 +1,5 @@
-//! A dataInfoId as it travels between nodes: what most have is blank, and what can be reckoned is left out.
+//! The compact serialization of a dataInfoId between nodes. Default parts are sent empty, and the
+//! ring hash is recomputed.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

@@ -1,4 +1,5 @@
-//! One copy of each name in use: ten thousand publishers of one zone share its text, and all of a service its id.
+//! Name interning, so that ten thousand publishers in one zone share its name, and all publishers
+//! of a service share its id.
 
 use ahash::RandomState;
 use hashbrown::HashTable;
@@ -6,22 +7,23 @@ use hashbrown::HashTable;
 use super::{DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId, Name, or_default};
 use crate::support::tables::{Seed, Table};
 
-/// How many names are kept before the first look for those nobody uses any more.
+/// The number of names at which unused names are first swept.
 const FIRST_SWEEP: usize = 1024;
 
-/// The names of a core.
+/// The interned names and service ids of one core.
 #[derive(Debug)]
 pub struct Interner {
     names: Table<Name, ()>,
     sweep_names_at: usize,
-    /// By their parts, so that one that is known is found before anything is made or hashed for the ring.
+    /// Keyed by the parts, so that a known id is found without allocating or computing the ring
+    /// hash.
     services: HashTable<DataInfoId>,
     sweep_services_at: usize,
     hasher: RandomState,
 }
 
 impl Interner {
-    /// An empty one.
+    /// Creates an empty interner.
     pub fn new(seed: Seed) -> Self {
         Self {
             names: seed.table(),
@@ -32,7 +34,8 @@ impl Interner {
         }
     }
 
-    /// The shared copy of this text. Names leave with their last user, at the latest when the number of names has doubled.
+    /// Returns the shared instance of this text. Unused names are freed by the time the number of
+    /// names has doubled.
     pub fn intern(&mut self, text: &str) -> Name {
         if let Some((name, ())) = self.names.get_key_value(text) {
             return Name::clone(name);
@@ -47,7 +50,8 @@ impl Interner {
         name
     }
 
-    /// The shared id with these parts, as [`DataInfoId::new`] makes it. Ids leave as names do.
+    /// Returns the shared id with these parts, as [`DataInfoId::new`] creates it. Unused ids are
+    /// freed like names.
     pub fn data_info_id(&mut self, data_id: &str, instance_id: &str, group: &str) -> DataInfoId {
         let parts = [
             data_id,

@@ -1,24 +1,25 @@
-//! A UUID as two numbers: compared at a glance, and read and written without a branch per digit.
+//! A UUID stored as two integers: cheap to compare, and parsed and formatted without a branch per
+//! digit.
 
 use serde::{Deserialize, Serialize};
 
 use super::mix;
 
-/// A UUID; its order is that of its text.
+/// A UUID. It sorts in the same order as its text.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Uuid {
     high: u64,
     low: u64,
 }
 
-/// Where the two digits of each byte stand in the text.
+/// The offset of each byte's two digits in the text.
 const PLACES: [usize; 16] = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
 const HYPHENS: [usize; 4] = [8, 13, 18, 23];
 
 const DIGITS: &[u8; 16] = b"0123456789abcdef";
-/// No value of a digit.
+/// Marks a byte that is not a digit.
 const INVALID: u8 = 0xff;
-/// The value of each byte as a lower-case digit.
+/// The value of each byte as a lowercase hexadecimal digit.
 const VALUES: [u8; 256] = {
     let mut values = [INVALID; 256];
     let mut value = 0;
@@ -30,17 +31,17 @@ const VALUES: [u8; 256] = {
 };
 
 impl Uuid {
-    /// A number made of it, the same on all nodes.
+    /// Returns a hash that is the same on all nodes.
     pub(super) fn digest(&self) -> u64 {
         mix(mix(self.high) ^ self.low)
     }
 
-    /// Its first half.
+    /// Returns the high 64 bits.
     pub(super) fn head(&self) -> u64 {
         self.high
     }
 
-    /// The UUID with these bytes.
+    /// Creates a UUID from its big-endian bytes.
     pub fn from_bytes(bytes: [u8; 16]) -> Self {
         let number = u128::from_be_bytes(bytes);
         Self {
@@ -49,18 +50,18 @@ impl Uuid {
         }
     }
 
-    /// Its bytes.
+    /// Returns the big-endian bytes.
     pub fn to_bytes(self) -> [u8; 16] {
         (u128::from(self.high) << 64 | u128::from(self.low)).to_be_bytes()
     }
 
-    /// Another one for each other number; with the same number it is the first again.
+    /// XORs the UUID with a number. Applying the same number again restores it.
     pub(super) fn mixed_with(self, number: u128) -> Self {
         let mixed = u128::from_be_bytes(self.to_bytes()) ^ number;
         Self::from_bytes(mixed.to_be_bytes())
     }
 
-    /// The UUID of this text, if that is the lower-case hyphenated form.
+    /// Parses the lowercase hyphenated form. Returns `None` for any other text.
     pub fn parse(text: &[u8]) -> Option<Self> {
         let text: &[u8; 36] = text.try_into().ok()?;
         if HYPHENS.iter().any(|&place| text[place] != b'-') {
@@ -76,7 +77,7 @@ impl Uuid {
         (all != INVALID).then(|| Self::from_bytes(bytes))
     }
 
-    /// Its text.
+    /// Returns the lowercase hyphenated form.
     pub fn text(self) -> [u8; 36] {
         let mut text = [b'-'; 36];
         for (byte, place) in self.to_bytes().into_iter().zip(PLACES) {

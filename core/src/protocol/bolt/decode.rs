@@ -1,6 +1,6 @@
-//! Bytes to [`Frame`], without allocation and without trust.
+//! Decodes a [`Frame`] from untrusted bytes, without allocating.
 //!
-//! Layout, all integers big-endian and signed (v1 has neither `version` nor `switch`):
+//! All integers are big-endian and signed. Version 1 has neither `version` nor `switch`.
 //!
 //! ```text
 //! protocol:1 [version:1] type:1 command:2 command version:1 request id:4 codec:1 [switch:1]
@@ -12,19 +12,20 @@ use super::frame::STATUS_SHORTER;
 use super::{Frame, FrameError, Kind, Protocol, Status};
 use crate::limits::{CLASS_NAME_BYTES_MAX, FRAME_BYTES_MAX};
 
-/// What the bytes at the head of a connection's buffer are.
+/// The result of decoding the start of a connection's buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decoded<'a> {
-    /// A whole frame.
+    /// A complete frame.
     Frame {
         /// The frame.
         frame: Frame<'a>,
-        /// How many bytes it took, checksum included.
+        /// The frame's length, including the checksum.
         len: usize,
     },
-    /// The beginning of a frame.
+    /// A partial frame.
     Incomplete {
-        /// How long the frame is as far as its head tells; always more than there is, never more than a frame may be.
+        /// The frame's length as far as its header shows. It exceeds the available bytes, but never
+        /// the frame size limit.
         needed: usize,
     },
 }
@@ -32,28 +33,28 @@ pub enum Decoded<'a> {
 const CRC_LEN: usize = 4;
 /// Bit 0 of the switch: a checksum follows.
 const SWITCH_CRC: u8 = 1;
-/// Above it the Java decoder fails, or worse.
+/// The Java decoder fails or misbehaves on higher values.
 const SWITCH_MAX: u8 = 0x7f;
 /// The four length fields end the fixed header: class 2, header 2, content 4.
 const LENGTHS_LEN: usize = 8;
 
-/// How long the frame at the head of some bytes is.
+/// The length of the frame at the start of a buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Measured {
-    /// All of it is there, checksum included.
+    /// The frame is complete, including the checksum.
     Whole {
-        /// How many bytes it takes.
+        /// The frame's length.
         len: usize,
     },
-    /// The beginning of a frame, as in [`Decoded::Incomplete`].
+    /// A partial frame, as in [`Decoded::Incomplete`].
     Incomplete {
-        /// How long the frame is as far as its head tells.
+        /// The frame's length as far as its header shows.
         needed: usize,
     },
 }
 
-/// Measures the frame at the head of `bytes`. What is wrong is found as soon as its byte is there, apart from the checksum: whoever
-/// decodes the frame sums it.
+/// Measures the frame at the start of `bytes`. Errors are detected as early as possible, but the
+/// checksum is verified only by [`decode`].
 pub fn measure(bytes: &[u8]) -> Result<Measured, FrameError> {
     Ok(match FixedHeader::of(bytes, FRAME_BYTES_MAX)? {
         Ok(head) if head.len <= bytes.len() => Measured::Whole { len: head.len },
@@ -62,12 +63,13 @@ pub fn measure(bytes: &[u8]) -> Result<Measured, FrameError> {
     })
 }
 
-/// Decodes the frame at the head of `bytes`. What is wrong is found as soon as its byte is there.
+/// Decodes the frame at the start of `bytes`. Errors are detected as early as possible.
 pub fn decode(bytes: &[u8]) -> Result<Decoded<'_>, FrameError> {
     decode_within(bytes, FRAME_BYTES_MAX)
 }
 
-/// The same where a frame may take so many bytes: a list that a server pushes is longer than what clients say.
+/// Like [`decode`], with a custom size limit. A server's pushes can be larger than clients'
+/// requests.
 pub fn decode_within(bytes: &[u8], bytes_max: usize) -> Result<Decoded<'_>, FrameError> {
     let head = match FixedHeader::of(bytes, bytes_max)? {
         Ok(head) => head,
@@ -101,11 +103,11 @@ struct FixedHeader {
     request_id: u32,
     lengths: Lengths,
     header_len: usize,
-    /// Of the whole frame.
+    /// The length of the whole frame.
     len: usize,
 }
 
-/// A fixed header that is not all there.
+/// An incomplete fixed header.
 struct Begun {
     needed: usize,
 }
@@ -146,7 +148,7 @@ impl FixedHeader {
     }
 }
 
-/// What the first bytes say about the header that follows.
+/// The header layout that the first bytes imply.
 struct Shape {
     protocol: Protocol,
     type_byte: u8,
@@ -179,7 +181,7 @@ impl Shape {
     }
 }
 
-/// The least a frame takes that begins with these bytes, as long as its type is not there.
+/// Returns the minimum length of a frame with this prefix, before its type byte has arrived.
 fn header_len_min(bytes: &[u8]) -> usize {
     let protocol = if bytes.first() == Some(&2) {
         Protocol::V2Plain
@@ -189,7 +191,7 @@ fn header_len_min(bytes: &[u8]) -> usize {
     protocol.request_header_len() - STATUS_SHORTER
 }
 
-/// Walks over the fixed header, whose length was checked before.
+/// A cursor over the fixed header, whose length has been checked.
 struct Fields<'a> {
     rest: &'a [u8],
 }
@@ -229,7 +231,7 @@ fn kind(type_byte: u8, command: u16, fields: &mut Fields<'_>) -> Result<Kind, Fr
     }
     let timeout_ms = i32::from_be_bytes(fields.take());
     match (type_byte, command) {
-        // A one-way heartbeat is acknowledged by Java like any other.
+        // Java acknowledges a one-way heartbeat like any other.
         (1 | 2, 0) => Ok(Kind::Heartbeat { timeout_ms }),
         (1, 1) => Ok(Kind::Request { timeout_ms }),
         (2, 1) => Ok(Kind::OneWay { timeout_ms }),
@@ -256,7 +258,8 @@ impl Lengths {
         })
     }
 
-    /// The whole frame's length; the limits are checked before anybody waits for or keeps its bytes.
+    /// Returns the whole frame's length. The limits are checked before its bytes are awaited or
+    /// buffered.
     fn frame_len(
         &self,
         header_len: usize,
@@ -307,7 +310,7 @@ mod tests {
 
     const HEARTBEAT: &[u8] =
         b"\x01\x01\x00\x00\x01\x00\x00\x00\x09\x01\xff\xff\xff\xff\x00\x00\x00\x00\x00\x00\x00\x00";
-    /// Version 2, version byte 1, switch 1: promises a checksum that never comes.
+    /// Version 2, version byte 1, switch 1: announces a checksum that is never sent.
     const PLAIN: &[u8] = b"\x02\x01\x00\x00\x02\x01\x00\x00\x00\x09\x01\x01\x00\x04\x00\x00\x00\x00\x00\x00\x00\x02no";
 
     fn changed(at: usize, byte: u8) -> FrameError {

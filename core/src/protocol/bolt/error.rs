@@ -1,32 +1,32 @@
-//! Why bytes are no Bolt frame, and what the sender should see of it.
+//! Bolt framing errors, and how the server responds to invalid input.
 
 use super::Status;
 
-/// Why the bytes at the head of a connection's buffer are not a frame.
+/// Why the start of a connection's buffer is not a valid frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The first byte is neither 1 nor 2.
     #[error("unknown Bolt protocol {code:#04x}: must be 1 or 2")]
     UnknownProtocol {
-        /// The byte.
+        /// The received byte.
         code: u8,
     },
     /// The version byte of protocol 2 is neither 1 nor 2.
     #[error("version {version} of protocol 2: must be 1 or 2")]
     UnknownVersion {
-        /// The byte.
+        /// The received byte.
         version: u8,
     },
     /// The type is not response, request or one-way.
     #[error("frame type {code}: must be 0, 1 or 2")]
     UnknownType {
-        /// The byte.
+        /// The received byte.
         code: u8,
     },
     /// The command is not heartbeat, request or response, or contradicts the type.
     #[error("unknown command {code} in a frame of type {type_byte}")]
     UnknownCommand {
-        /// The type it came with.
+        /// The frame's type byte.
         type_byte: u8,
         /// The command.
         code: u16,
@@ -34,37 +34,37 @@ pub enum FrameError {
     /// The switch of protocol 2 has its highest bit set.
     #[error("switch {switch:#04x}: must be below 0x80")]
     BadSwitch {
-        /// The byte.
+        /// The received byte.
         switch: u8,
     },
-    /// A response with a status that does not exist.
+    /// A response has an unknown status.
     #[error("unknown response status {code:#06x}")]
     UnknownStatus {
-        /// The number.
+        /// The status code.
         code: u16,
     },
     /// A length is negative.
     #[error("negative {part} length {length}")]
     NegativeLength {
-        /// Which part of the frame: class, header or content.
+        /// The part of the frame: class, header or content.
         part: &'static str,
         /// The length as sent.
         length: i32,
     },
-    /// The class name is longer than a class name may be.
+    /// The class name exceeds the limit.
     #[error("class name of {bytes} bytes: limit is {limit}")]
     ClassTooLong {
-        /// Its length.
+        /// The name's length.
         bytes: usize,
-        /// What is allowed.
+        /// The maximum length.
         limit: usize,
     },
-    /// The whole frame is longer than a frame may be.
+    /// The frame exceeds the size limit.
     #[error("frame of {bytes} bytes: limit is {limit}")]
     TooLarge {
-        /// Its length, all parts together.
+        /// The frame's total length.
         bytes: usize,
-        /// What is allowed.
+        /// The maximum length.
         limit: usize,
     },
     /// The checksum is wrong.
@@ -72,24 +72,26 @@ pub enum FrameError {
     WrongCrc {
         /// The checksum in the frame.
         sent: u32,
-        /// The checksum of the frame.
+        /// The checksum computed from the frame.
         computed: u32,
     },
 }
 
-/// What a peer sees when something it sent cannot be used.
+/// How the server responds to invalid input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consequence {
-    /// The connection is closed without a word.
+    /// Close the connection without a response.
     Close,
-    /// A response with this status and an exception as its content; nothing at all for a one-way request.
+    /// Respond with this status and an exception as the content. A one-way request gets no
+    /// response.
     Answer(Status),
-    /// The normal answer of the request with `success` = false and the reason as its message.
+    /// Send the request's normal response, with `success` = false and the reason as its message.
     Refuse,
 }
 
 impl FrameError {
-    /// What a Java Bolt server does about it: where frames begin is no longer known, so it closes.
+    /// Returns what a Java Bolt server does: it closes the connection, since frame boundaries are
+    /// lost.
     pub fn consequence(&self) -> Consequence {
         Consequence::Close
     }

@@ -8,11 +8,11 @@ pub const CODEC_HESSIAN: u8 = 1;
 /// A frame without its checksum, which [`decode`](super::decode) has already verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Frame<'a> {
-    /// What the peer spoke in this frame; answer in the same.
+    /// The protocol version of this frame. The response must use the same one.
     pub protocol: Protocol,
-    /// What the frame is, with its time-out or status.
+    /// The frame type, with its timeout or status.
     pub kind: Kind,
-    /// How the content is serialized; answers repeat it.
+    /// The serialization of the content. Responses repeat it.
     pub codec: u8,
     /// Pairs a response with its request; each side counts its own requests.
     pub request_id: u32,
@@ -24,14 +24,14 @@ pub struct Frame<'a> {
     pub content: &'a [u8],
 }
 
-/// The framing a peer speaks, as far as an answer must repeat it.
+/// A peer's framing variant, which a response must repeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Protocol {
-    /// Version 1: what all known registry clients speak.
+    /// Version 1, which all known registry clients use.
     V1,
-    /// Version 2 whose own version byte is 1: never has a checksum, whatever its switch says.
+    /// Version 2 with version byte 1. It never has a checksum, whatever its switch says.
     V2Plain,
-    /// Version 2 whose own version byte is 2: the switch decides per frame about the checksum.
+    /// Version 2 with version byte 2. Each frame's switch selects the checksum.
     V2 {
         /// Whether a CRC-32 of the whole frame follows the content.
         crc: bool,
@@ -44,7 +44,8 @@ impl Protocol {
         self == Self::V2 { crc: true }
     }
 
-    /// How many bytes the fixed header of a request takes; that of a response is shorter by [`STATUS_SHORTER`].
+    /// Returns the length of a request's fixed header. A response's is shorter by
+    /// [`STATUS_SHORTER`].
     pub(super) fn request_header_len(self) -> usize {
         match self {
             Self::V1 => 22,
@@ -53,33 +54,33 @@ impl Protocol {
     }
 }
 
-/// A response has a status of two bytes where a request has a time-out of four.
+/// A response has a two-byte status where a request has a four-byte timeout.
 pub(super) const STATUS_SHORTER: usize = 2;
 
-/// What a frame is. Only the combinations of type and command that mean something exist.
+/// The type of a frame. Only the meaningful combinations of type and command are represented.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Wants an answer.
+    /// A request that expects a response.
     Request {
         /// How long the sender waits, in milliseconds; negative is no limit.
         timeout_ms: i32,
     },
-    /// Wants no answer, and must get none, not even an error.
+    /// A request that must get no response, not even an error.
     OneWay {
-        /// Without meaning, but kept.
+        /// Unused, but preserved.
         timeout_ms: i32,
     },
-    /// Asks for a sign of life.
+    /// A heartbeat request.
     Heartbeat {
         /// How long the sender waits, in milliseconds; negative is no limit.
         timeout_ms: i32,
     },
-    /// Answers a request.
+    /// The response to a request.
     Response {
-        /// How it went.
+        /// The outcome of the request.
         status: Status,
     },
-    /// Answers a heartbeat.
+    /// The response to a heartbeat.
     HeartbeatAck {
         /// Always success from known peers.
         status: Status,

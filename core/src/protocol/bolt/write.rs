@@ -1,29 +1,30 @@
-//! Frames into the buffer that will be sent, without a temporary allocation.
+//! Encodes frames into a send buffer, without temporary allocations.
 //!
-//! A push consists of a few bytes of its own and a body that many connections share. The body is never copied: its length
-//! goes into the header, and its checksum, known once, is combined with that of the own bytes.
+//! A push consists of a short per-connection prefix and a body that many connections share. The
+//! body is never copied: its length goes into the header, and its precomputed checksum is combined
+//! with the prefix's.
 
 use crc32fast::Hasher;
 
 use super::{CODEC_HESSIAN, Frame, FrameError, Kind, Protocol, Status};
 
-/// Everything in front of the content of a frame that is to be written.
+/// Everything that precedes the content of an outgoing frame.
 #[derive(Clone, Copy, Debug)]
 pub struct Head<'a> {
-    /// The framing the peer speaks.
+    /// The peer's framing variant.
     pub protocol: Protocol,
-    /// What the frame is.
+    /// The frame type.
     pub kind: Kind,
     /// How the content is serialized.
     pub codec: u8,
-    /// The id of the request, the sender's own or the answered one.
+    /// The id of this request, or of the request being answered.
     pub request_id: u32,
     /// Name of the content's class.
     pub class: &'a str,
 }
 
 impl<'a> Head<'a> {
-    /// The head of an answer to `request`, in the protocol and codec of the request.
+    /// Creates the header of a response to `request`, with the request's protocol and codec.
     pub fn answer(request: &Frame<'_>, status: Status, class: &'a str) -> Self {
         Self {
             protocol: request.protocol,
@@ -34,7 +35,7 @@ impl<'a> Head<'a> {
         }
     }
 
-    /// The head of a request with Hessian content.
+    /// Creates the header of a request with Hessian content.
     pub fn request(protocol: Protocol, request_id: u32, timeout_ms: i32, class: &'a str) -> Self {
         Self {
             protocol,
@@ -45,7 +46,7 @@ impl<'a> Head<'a> {
         }
     }
 
-    /// The head of a heartbeat, as the Java client sends it.
+    /// Creates the header of a heartbeat, as the Java client sends it.
     pub fn heartbeat(protocol: Protocol, request_id: u32) -> Self {
         let kind = Kind::Heartbeat { timeout_ms: -1 };
         Self {
@@ -57,15 +58,16 @@ impl<'a> Head<'a> {
         }
     }
 
-    /// Writes a whole frame whose content is what `content` appends: an answer, which is about as long as what it answers. One that were too
-    /// long for a frame would leave nothing.
+    /// Writes a whole frame with the content that `content` appends. It is meant for small frames
+    /// such as responses; a frame that is too long is dropped.
     pub fn write(&self, out: &mut Vec<u8>, content: impl FnOnce(&mut Vec<u8>)) {
         let begun = self.begin(out);
         content(out);
         begun.finish(out);
     }
 
-    /// Writes everything in front of the content. The content is whatever is appended to `out` until the frame is finished.
+    /// Writes everything before the content. The content is whatever is appended to `out` until the
+    /// frame is finished.
     pub fn begin(&self, out: &mut Vec<u8>) -> Begun {
         let start = out.len();
         match self.protocol {
@@ -108,7 +110,7 @@ impl<'a> Head<'a> {
     }
 }
 
-/// Appends the answer to a heartbeat, in the form of the heartbeat.
+/// Appends the response to a heartbeat, in the heartbeat's framing.
 pub fn write_heartbeat_ack(out: &mut Vec<u8>, heartbeat: &Frame<'_>) {
     let kind = Kind::HeartbeatAck {
         status: Status::Success,
@@ -125,7 +127,7 @@ const COMMAND_VERSION: u8 = 1;
 const NO_HEADER: [u8; 2] = [0; 2];
 const CONTENT_LEN_LEN: usize = 4;
 
-/// A frame of which the content is being appended.
+/// A frame whose content is being appended.
 #[must_use = "a frame without its length is no frame"]
 #[derive(Debug)]
 pub struct Begun {
@@ -135,17 +137,19 @@ pub struct Begun {
     crc: bool,
 }
 
-/// The end of a content that is kept elsewhere and sent after the bytes of the frame.
+/// Describes the tail of a frame's content that is stored elsewhere and sent after the frame's own
+/// bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shared {
-    /// How long it is.
+    /// The length in bytes.
     pub len: usize,
-    /// Its CRC-32.
+    /// The CRC-32.
     pub crc: u32,
 }
 
 impl Shared {
-    /// Length and checksum of these bytes; to be kept next to them, for the sum reads them all.
+    /// Computes the length and checksum. Store the result with the bytes, since the checksum reads
+    /// them all.
     pub fn of(bytes: &[u8]) -> Self {
         Self {
             len: bytes.len(),
@@ -164,8 +168,8 @@ impl Begun {
 
     /// Fills in the length of a content that continues with a shared part.
     ///
-    /// The caller sends the shared part after the bytes in `out`, then the four bytes of the answer, if there are any. Of a frame that is too
-    /// long for its length field nothing stays in `out`.
+    /// The caller sends the bytes in `out`, then the shared part, then the returned checksum, if
+    /// any. A frame that is too long for its length field is removed from `out`.
     pub fn finish_with_shared(
         self,
         out: &mut Vec<u8>,

@@ -1,4 +1,4 @@
-//! What a client's response to a push means: the hottest message that a session reads.
+//! Decodes a client's response to a push, the most frequent message that a session reads.
 
 use super::PushResult;
 use super::result::DEFINITION;
@@ -7,16 +7,17 @@ use crate::protocol::bolt::{Frame, Kind, Status};
 /// Whether a push reached its subscriber.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acknowledgement {
-    /// The client has it.
+    /// The client received the push.
     Delivered,
-    /// The client could not take it; it must be sent again.
+    /// The client could not process the push, so it must be resent.
     Failed,
 }
 
 const SUCCESS: &[u8] = b"o\x90TN";
 const FAILURE: &[u8] = b"o\x90FN";
 
-/// Reads the response to a push. All known clients write one of two bodies, which are recognised without decoding.
+/// Decodes the response to a push. All known clients send one of two bodies, which are recognized
+/// without parsing.
 pub fn acknowledgement(response: &Frame<'_>) -> Acknowledgement {
     if response.kind
         != (Kind::Response {
@@ -56,7 +57,7 @@ mod tests {
         })
     }
 
-    /// Longer than a name may be.
+    /// A string that exceeds the name length limit.
     const LONG: &str = match std::str::from_utf8(&[b'x'; 2_000]) {
         Ok(text) => text,
         Err(_) => "",

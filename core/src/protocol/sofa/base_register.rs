@@ -1,4 +1,4 @@
-//! What publishers, subscribers and configurators have in common: who registers what.
+//! The fields common to publisher, subscriber and configurator registrations.
 
 use std::borrow::Cow;
 
@@ -9,29 +9,29 @@ use crate::encoding::hessian::{Reader, Skim, Writer};
 /// The fields of the Java class `BaseRegister` that clients set; it is never sent by itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BaseRegister<'a> {
-    /// Tenant.
+    /// The instance id (tenant).
     pub instance_id: Option<Cow<'a, str>>,
-    /// Zone of the client.
+    /// The client's zone.
     pub zone: Option<Cow<'a, str>>,
-    /// Name of the application.
+    /// The application name.
     pub app_name: Option<Cow<'a, str>>,
-    /// What is published or subscribed to.
+    /// The data id that is published or subscribed to.
     pub data_id: Option<Cow<'a, str>>,
-    /// Its group.
+    /// The group.
     pub group: Option<Cow<'a, str>>,
-    /// The client's name for this registration, for the life of its process.
+    /// The client's id for this registration, for the lifetime of its process.
     pub regist_id: Option<Cow<'a, str>>,
-    /// Whether to register or to take back.
+    /// Whether to register or unregister.
     pub event_type: EventType<'a>,
-    /// Counts the changes of this registration; the answer must repeat it.
+    /// Increases with each change of this registration. The response must repeat it.
     pub version: Option<i64>,
-    /// When the client made or renewed the registration, in its own milliseconds.
+    /// When the client created or renewed the registration, in milliseconds on its own clock.
     pub timestamp: Option<i64>,
-    /// What the client takes for its address; not to be believed.
+    /// The address that the client reports for itself. It is not trusted.
     pub ip: Option<Cow<'a, str>>,
 }
 
-/// What a session goes by of these. A name that is missing is empty.
+/// The base fields that a session uses. A missing name is empty.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Registration<'a> {
     pub(crate) instance_id: &'a str,
@@ -45,7 +45,7 @@ pub(crate) struct Registration<'a> {
 }
 
 impl<'a> Registration<'a> {
-    /// Reads the values of [`FIELDS`], if they are plain and of one who registers.
+    /// Reads the values of [`FIELDS`], if they are simple ASCII and the event type is `REGISTER`.
     #[inline]
     pub(super) fn skim(skim: &mut Skim<'a>) -> Option<Self> {
         let [instance_id, zone, app_name, data_id, group, _, regist_id] = skim.names()?;
@@ -64,20 +64,20 @@ impl<'a> Registration<'a> {
     }
 }
 
-/// What a registration wants.
+/// The action that a registration request asks for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum EventType<'a> {
-    /// Be registered.
+    /// Register.
     #[default]
     Register,
-    /// Be registered no longer.
+    /// Unregister.
     Unregister,
-    /// Something unknown; a missing one is the text `null`.
+    /// An unknown event type. A missing one is the text `null`.
     Other(Cow<'a, str>),
 }
 
 impl<'a> EventType<'a> {
-    /// Its text on the wire.
+    /// Returns the text on the wire.
     pub fn as_str(&self) -> &str {
         match self {
             Self::Register => "REGISTER",
@@ -96,7 +96,7 @@ impl<'a> EventType<'a> {
     }
 }
 
-/// The fields in the order in which Java writes them. `attributes` is not among them: it comes last of all.
+/// The fields in the order in which Java writes them, without `attributes`, which comes last.
 pub(super) const FIELDS: [&str; 14] = [
     "instanceId",
     "zone",
@@ -114,11 +114,11 @@ pub(super) const FIELDS: [&str; 14] = [
     "timestamp",
 ];
 
-/// The map of authentication attributes, behind the fields of the subclass.
+/// The map of authentication attributes, after the fields of the subclass.
 pub(super) const ATTRIBUTES: &str = "attributes";
 
 impl<'a> BaseRegister<'a> {
-    /// What a message without any field is.
+    /// Returns the value of a message without any fields.
     pub(super) fn empty() -> Self {
         Self {
             event_type: EventType::from_wire(None),
@@ -126,7 +126,7 @@ impl<'a> BaseRegister<'a> {
         }
     }
 
-    /// What a session goes by.
+    /// Returns the fields that a session uses.
     pub(crate) fn registration(&self) -> Registration<'_> {
         Registration {
             instance_id: self.instance_id.as_deref().unwrap_or_default(),
@@ -140,7 +140,7 @@ impl<'a> BaseRegister<'a> {
         }
     }
 
-    /// Reads the field of this name, or reads nothing and says false.
+    /// Reads the field with this name. For an unknown name, reads nothing and returns false.
     pub(super) fn read_field(
         &mut self,
         name: &[u8],
@@ -200,7 +200,7 @@ impl<'a> BaseRegister<'a> {
     }
 }
 
-/// Writes the attributes as a Java client does that has none.
+/// Writes empty attributes as the Java client does.
 pub(super) fn write_no_attributes(writer: &mut Writer<'_>) {
     writer.map();
     writer.end();
@@ -213,7 +213,8 @@ fn write_optional_long(writer: &mut Writer<'_>, value: Option<i64>) {
     }
 }
 
-/// The base fields between those of a subclass, as a constant: `head`, base, `tail`, attributes.
+/// Builds a subclass's field list as a constant: `head`, the base fields, `tail`, then the
+/// attributes.
 pub(super) const fn with_base<'f, const N: usize>(
     head: &[&'f str],
     tail: &[&'f str],

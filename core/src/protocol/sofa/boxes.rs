@@ -14,18 +14,21 @@ use crate::model::boxes::{Boxes, OBJECT};
 const CLASS: &str = "com.alipay.sofa.registry.core.model.DataBox";
 const FIELDS: &[&str] = &["data"];
 
-/// Defines the class of the boxes; must be definition 1 of its message and stand in front of the first box.
+/// The class definition of `DataBox`. It must be definition 1 of its message, and precede the first
+/// box.
 pub(super) const DEFINITION: [u8; definition_len(CLASS, FIELDS)] = definition(CLASS, FIELDS);
 
-/// The same, as it is met in most messages.
+/// That definition as most messages contain it.
 pub(super) const EXPECTED: Definition = Definition::new(&DEFINITION, CLASS, FIELDS);
 
-/// Reads a list of boxes; null is an empty one. Null boxes are dropped: clients fail on them.
+/// Reads a publisher's list of boxes; null is an empty list. Null boxes are dropped, because
+/// clients fail on them.
 pub(super) fn read(reader: &mut Reader<'_>, body: &[u8]) -> Result<Boxes, MessageError> {
     read_up_to(BOXES_PER_PUBLISHER_MAX, reader, body)
 }
 
-/// Reads a list of some boxes that stand as they are kept, with the definition of their class.
+/// Reads a non-empty list of boxes that are already in their stored form, with their class
+/// definition.
 pub(super) fn skim(skim: &mut Skim<'_>) -> Option<Boxes> {
     let count = skim.list().filter(|&count| count > 0)?;
     skim.pass(&DEFINITION)?;
@@ -39,7 +42,7 @@ pub(super) fn skim(skim: &mut Skim<'_>) -> Option<Boxes> {
     Some(Boxes::new(count.into(), bytes))
 }
 
-/// Reads the boxes of all publishers of a zone, in a push.
+/// Reads the boxes of all publishers of a zone in a push.
 pub(super) fn read_any_number(reader: &mut Reader<'_>, body: &[u8]) -> Result<Boxes, MessageError> {
     read_up_to(HESSIAN_VALUES_MAX, reader, body)
 }
@@ -71,15 +74,16 @@ fn read_up_to(limit: usize, reader: &mut Reader<'_>, body: &[u8]) -> Result<Boxe
     })
 }
 
-/// The boxes read so far. All known clients send them in the very bytes that are kept, one behind the other, so that
-/// whole runs are copied at once, in one allocation of the exact size.
+/// Collects the boxes of a list. All known clients send them consecutively in the stored form, so
+/// whole runs are copied at once, into one allocation of the exact size.
 struct Kept<'a> {
     body: &'a [u8],
     limit: usize,
     bytes: Vec<u8>,
     run: Range<usize>,
     count: usize,
-    /// Class of the last box and which of its fields is the text: boxes have one class, whose field names are read once.
+    /// The class of the last box and the index of its string field. Boxes share one class, so its
+    /// field names are read once.
     data_at: Option<(usize, Option<usize>)>,
 }
 
@@ -148,7 +152,7 @@ impl Kept<'_> {
     }
 }
 
-/// The text of the one box whose head was read.
+/// Reads the string of a box whose header has been read.
 pub(super) fn read_data<'a>(
     reader: &mut Reader<'a>,
     class: Class<'a>,
@@ -156,7 +160,8 @@ pub(super) fn read_data<'a>(
     read_field(reader, class, data_field(class))
 }
 
-/// Which field is the text. Of several of that name the last counts, as in Java.
+/// Returns the index of the string field. If several fields have that name, the last one wins, as
+/// in Java.
 fn data_field(class: Class<'_>) -> Option<usize> {
     let texts = class
         .fields()
@@ -181,7 +186,8 @@ fn read_field<'a>(
     Ok(data)
 }
 
-/// Writes a list of the boxes of some publishers. The class is defined before the first box of the message.
+/// Writes the boxes of several publishers as one list. The class is defined before the first box of
+/// the message.
 pub(super) fn write_list<'a>(
     out: &mut Vec<u8>,
     boxes: impl Iterator<Item = &'a Boxes> + Clone,
@@ -196,7 +202,7 @@ pub(super) fn write_list<'a>(
     Writer::new(out).end();
 }
 
-/// How many bytes [`write_list`] appends.
+/// Returns the number of bytes that [`write_list`] appends.
 pub(super) fn list_len<'a>(boxes: impl Iterator<Item = &'a Boxes>, is_defined: &mut bool) -> usize {
     let (count, bytes) = boxes.fold((0, 0), |(count, bytes), boxes| {
         (count + boxes.count(), bytes + boxes.bytes().len())
@@ -233,7 +239,7 @@ mod tests {
         let mut list = Vec::new();
 
         write_list(&mut list, std::iter::once(&boxes), &mut false);
-        // The boxes say class definition 1, so one must be in front of theirs.
+        // The boxes refer to class definition 1, so another definition must precede theirs.
         let body = [b"O\x91A\x90", &list[..]].concat();
         let read = read(&mut Reader::new(&body), &body).unwrap();
 

@@ -1,21 +1,22 @@
-//! An operator's tool asks to end the registrations of some connections.
+//! An admin tool's request to remove the registrations of some connections.
 //!
-//! Field on the wire: `connectIds`, a list of `ip:port`. No client sends it; the answer is a [`PushResult`](super::PushResult).
+//! Field on the wire: `connectIds`, a list of `ip:port`. No client sends it. The response is a
+//! [`PushResult`](super::PushResult).
 
 use super::MessageError;
 use super::fields::{read_message, read_strings};
 use crate::encoding::hessian::{Writer, definition, definition_len};
 
-/// Name of the class.
+/// The Java class name.
 pub const CLASS: &str = "com.alipay.sofa.registry.common.model.sessionserver.CancelAddressRequest";
 
 const FIELDS: &[&str] = &["connectIds"];
 const DEFINITION: [u8; definition_len(CLASS, FIELDS)] = definition(CLASS, FIELDS);
 
-/// Names the connections whose registrations shall end.
+/// Lists the connections whose registrations are to be removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CancelAddressRequest {
-    /// Addresses of clients, `ip:port` each.
+    /// The client addresses, each as `ip:port`.
     pub connect_ids: Vec<String>,
 }
 

@@ -1,4 +1,4 @@
-//! A client asks for a configuration value and its changes, or stops asking.
+//! A client's request to subscribe to a configuration value, or to unsubscribe.
 //!
 //! Fields on the wire: the 14 of [`BaseRegister`], `attributes`.
 
@@ -7,7 +7,7 @@ use super::fields::read_message;
 use super::{BaseRegister, MessageError};
 use crate::encoding::hessian::{Writer, definition, definition_len};
 
-/// Name of the class.
+/// The Java class name.
 pub const CLASS: &str = "com.alipay.sofa.registry.core.model.ConfiguratorRegister";
 
 const FIELDS: [&str; 15] = with_base(&[], &[]);
@@ -16,7 +16,7 @@ const DEFINITION: [u8; definition_len(CLASS, &FIELDS)] = definition(CLASS, &FIEL
 /// A registration of a configurator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfiguratorRegister<'a> {
-    /// Who asks for what.
+    /// The common registration fields.
     pub base: BaseRegister<'a>,
 }
 

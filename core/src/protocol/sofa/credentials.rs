@@ -1,6 +1,6 @@
-//! What a client shows with a registration to prove whose key it has (`sofaregistry-wire.md` 9).
+//! The credentials with which a client authenticates a registration.
 //!
-//! It stands in the map `attributes`, which is looked at only where keys are needed.
+//! They are entries of the `attributes` map, which is parsed only when access keys are required.
 
 use std::borrow::Cow;
 
@@ -9,24 +9,25 @@ use super::fields::{read_message, read_name};
 use crate::encoding::hessian::Writer;
 use crate::protocol::bolt::Frame;
 
-/// By which they sign.
+/// The signature algorithm.
 const ALGORITHM: &str = "HmacSHA256";
 
-/// The name of a key, and a signature by its secret: HMAC-SHA256 of the instance id and the time, as Base64.
+/// A key name and a signature: the Base64 HMAC-SHA256 of the instance id and the timestamp, keyed
+/// with the key's secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credentials<'a> {
     /// `!AccessKey`.
     pub access_key: Cow<'a, str>,
     /// The instance id of the registration; empty if it has none.
     pub instance_id: Cow<'a, str>,
-    /// `!Timestamp`, milliseconds since 1970.
+    /// `!Timestamp`, in Unix milliseconds.
     pub timestamp: Cow<'a, str>,
     /// `!Signature`.
     pub signature: Cow<'a, str>,
 }
 
 impl<'a> Credentials<'a> {
-    /// Those of the registration in this frame, if it shows any that can be read.
+    /// Returns the credentials of the registration in this frame, if it has readable ones.
     pub fn of(frame: &Frame<'a>) -> Option<Self> {
         let class = std::str::from_utf8(frame.class).ok()?;
         let (mut instance_id, mut algorithm) = (None, None);
@@ -48,7 +49,7 @@ impl<'a> Credentials<'a> {
                     "!AccessKey" => &mut access_key,
                     "!Timestamp" => &mut timestamp,
                     "!Signature" => &mut signature,
-                    // The second is how a client is known to spell it.
+                    // A known client misspells the name.
                     "!Algorithm" | "!Algothrim" => &mut algorithm,
                     _ => {
                         reader.skip()?;
@@ -70,7 +71,7 @@ impl<'a> Credentials<'a> {
         })
     }
 
-    /// Appends them to a registration that was written without: its last field is an empty map, which takes them up.
+    /// Appends the credentials to an encoded registration, by filling its last field, an empty map.
     pub fn append_to(&self, out: &mut Vec<u8>) {
         let end = out.pop();
         debug_assert_eq!(end, Some(b'z'), "the end of the attributes");

@@ -1,18 +1,18 @@
-//! Why the content of a frame is no message of ours, and what its sender should see.
+//! Message decoding errors, and how the server responds to each.
 
 use crate::encoding::hessian::HessianError;
 use crate::protocol::bolt::{Consequence, Status};
 
-/// Why a frame's content is not the message it should be.
+/// Why a frame's content is not a valid message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MessageError {
-    /// Nobody handles this class.
+    /// The class has no handler.
     #[error("No user processor found for request: {class}")]
     UnknownClass {
         /// The class of the frame.
         class: String,
     },
-    /// The content is serialized in a way nobody here reads.
+    /// The content uses an unsupported serialization.
     #[error("codec {codec}: only 1 (Hessian) is supported")]
     UnknownCodec {
         /// The codec of the frame.
@@ -24,38 +24,39 @@ pub enum MessageError {
     /// The content is not Hessian, or does not fit its class.
     #[error(transparent)]
     Malformed(#[from] HessianError),
-    /// The content is an object of another class than the frame says.
+    /// The content's class differs from the frame's.
     #[error("unexpected class {class} in the message body")]
     WrongClass {
         /// The class of the object.
         class: String,
     },
-    /// A name, or the number of a publisher's texts, is larger than allowed.
+    /// A name, or the number of a publisher's strings, exceeds its limit.
     #[error("{field} of size {size}: limit is {limit}")]
     OverLimit {
-        /// Which field.
+        /// The field name.
         field: &'static str,
-        /// Its size: bytes of a name, number of texts.
+        /// The size: bytes for a name, or the number of strings.
         size: usize,
-        /// What is allowed.
+        /// The maximum size.
         limit: usize,
     },
-    /// What should be a packed list is none.
+    /// A compressed list cannot be decompressed.
     #[error("cannot decompress the provider list")]
     NotPacked,
     /// A name has half a surrogate pair.
     #[error("{field} contains an unpaired UTF-16 surrogate")]
     NotText {
-        /// Which field.
+        /// The field name.
         field: &'static str,
     },
 }
 
 impl MessageError {
-    /// What the sender of a request should see.
+    /// Returns how to respond to the request.
     ///
-    /// As the Java server, except where it would take what is refused here. For a class that nobody handles it answers
-    /// `ServerException`, though there is a status of its own.
+    /// This matches the Java server, except for input that Java accepts and Rollcall refuses. For a
+    /// class without a handler, Java responds with `ServerException`, although a dedicated status
+    /// exists. [`Self::UnknownClass`] also has the Java server's message, which operators know.
     pub fn consequence(&self) -> Consequence {
         match self {
             Self::UnknownClass { .. } | Self::NoBody | Self::WrongClass { .. } => {

@@ -1,4 +1,4 @@
-//! What the decoders of all messages share: objects by field name, names with their limit.
+//! Decoding helpers for all messages: objects by field name, and length-limited names.
 
 use std::borrow::Cow;
 
@@ -6,8 +6,8 @@ use super::MessageError;
 use crate::encoding::hessian::{Class, Definition, Reader, Text};
 use crate::limits::NAME_BYTES_MAX;
 
-/// Reads the one object of a body. `field` is called for each field with its name; it reads the value and says true, or
-/// reads nothing and says false.
+/// Reads the single object of a body. `field` is called with each field's name. It either reads the
+/// value and returns true, or reads nothing and returns false.
 pub(super) fn read_message<'a>(
     body: &'a [u8],
     class_name: &str,
@@ -17,7 +17,7 @@ pub(super) fn read_message<'a>(
     read_fields(class, &mut reader, field)
 }
 
-/// Reads the head of the one object of a body; what stands in it follows.
+/// Reads the header of the single object of a body. Its fields follow.
 pub(super) fn begin_message<'a>(
     body: &'a [u8],
     class_name: &str,
@@ -37,7 +37,7 @@ pub(super) fn begin_message<'a>(
     Ok((class, reader))
 }
 
-/// Reads the fields of an object whose head was read, as [`read_message`] does.
+/// Reads the fields of an object whose header has been read, as [`read_message`] does.
 pub(super) fn read_fields<'a>(
     class: Class<'a>,
     reader: &mut Reader<'a>,
@@ -51,7 +51,7 @@ pub(super) fn read_fields<'a>(
     Ok(())
 }
 
-/// Reads a name: a text that is bounded and has no lone surrogates.
+/// Reads a name: a string of bounded length without lone surrogates.
 pub(super) fn read_name<'a>(
     reader: &mut Reader<'a>,
     field: &'static str,
@@ -75,7 +75,7 @@ fn name<'a>(text: Text<'a>, field: &'static str) -> Result<Cow<'a, str>, Message
     Ok(name)
 }
 
-/// Reads a text of any length, borrowed where it is plain.
+/// Reads a string of any length, borrowed if it is valid UTF-8.
 pub(super) fn read_text<'a>(
     reader: &mut Reader<'a>,
     field: &'static str,
@@ -85,7 +85,7 @@ pub(super) fn read_text<'a>(
         .map_err(|_| MessageError::NotText { field })
 }
 
-/// The same as an owned string.
+/// Reads a string of any length as an owned value.
 pub(super) fn read_string(
     reader: &mut Reader<'_>,
     field: &'static str,
@@ -93,7 +93,7 @@ pub(super) fn read_string(
     Ok(read_text(reader, field)?.map(Cow::into_owned))
 }
 
-/// Reads a list of names; null is an empty one.
+/// Reads a list of strings; null is an empty list.
 pub(super) fn read_strings(
     reader: &mut Reader<'_>,
     field: &'static str,

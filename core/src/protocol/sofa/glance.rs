@@ -1,12 +1,12 @@
-//! What a registration that cannot be taken says of itself, for the log: read without judging it, and only the beginnings of names.
+//! Extracts truncated names from a refused registration for the log, without validating it.
 
 use super::fields::read_message;
 use crate::protocol::bolt::Frame;
 
-/// Most of a name that is kept for the log.
+/// The maximum length of a name in the log.
 const EXCERPT_BYTES_MAX: usize = 256;
 
-/// The beginnings of names.
+/// The truncated names of a refused registration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Glance {
     /// `dataId`.
@@ -16,11 +16,11 @@ pub struct Glance {
 }
 
 impl Glance {
-    /// What there is of it in this frame, as far as that can be read.
+    /// Extracts the names from a frame, as far as it can be decoded.
     pub fn at(frame: &Frame<'_>) -> Self {
         let mut glance = Self::default();
         let class = String::from_utf8_lossy(frame.class);
-        // What cannot be read is left out: the frame was refused already.
+        // Ignore decoding errors, since the frame has already been refused.
         let _ = read_message(frame.content, &class, |field, reader| {
             let name = match field {
                 b"dataId" => &mut glance.data_id,
@@ -35,7 +35,7 @@ impl Glance {
     }
 }
 
-/// The beginning of a name.
+/// Truncates a name for the log.
 pub(crate) fn excerpt(text: &str) -> String {
     text[..text.floor_char_boundary(EXCERPT_BYTES_MAX)].to_owned()
 }

@@ -1,10 +1,13 @@
-//! The push to a subscriber of 6.x that asked for all data centers in one message (`acceptMulti` with scope `global`).
+//! The push to a 6.x subscriber that asked for all data centers in one message (`acceptMulti` with
+//! scope `global`).
 //!
-//! Fields on the wire, in Java's order (texts first): `dataId`, `group`, `instanceId`, `scope`, `localSegment`,
-//! `localZone`, `subscriberRegistIds`, `multiData` (segment → `MultiSegmentData`). A segment has `segment`, `encoding`,
-//! `version`, `zipData`, `unzipData` (zone → list of `DataBox`), `dataCount` (zone → number of publishers). Prefix and
-//! body are divided as in [`received_data`](super::received_data). `DataBox` is defined first of all in the body, so
-//! that it is class definition 1 here too and the boxes have the same bytes.
+//! Fields on the wire, in Java's order (strings first): `dataId`, `group`, `instanceId`, `scope`,
+//! `localSegment`, `localZone`, `subscriberRegistIds`, `multiData` (segment → `MultiSegmentData`).
+//! A segment has `segment`, `encoding`, `version`, `zipData`, `unzipData` (zone → list of
+//! `DataBox`), `dataCount` (zone → number of publishers).
+//!
+//! The prefix and body are split as in [`received_data`](super::received_data). The body defines
+//! `DataBox` first, so that it is class definition 1 here too and the boxes have the same bytes.
 
 use super::boxes;
 use super::received_data::{Prefix, write_register_ids};
@@ -12,7 +15,7 @@ use crate::encoding::hessian::{Writer, definition, definition_len};
 use crate::model::boxes::Boxes;
 use crate::model::names::RegisterId;
 
-/// Name of the class.
+/// The Java class name.
 pub const CLASS: &str = "com.alipay.sofa.registry.core.model.MultiReceivedData";
 
 const FIELDS: &[&str] = &[
@@ -39,7 +42,8 @@ const SEGMENT_FIELDS: &[&str] = &[
 const SEGMENT_DEFINITION: [u8; definition_len(SEGMENT_CLASS, SEGMENT_FIELDS)] =
     definition(SEGMENT_CLASS, SEGMENT_FIELDS);
 
-/// Appends everything in front of the body. The version of `prefix` is not in it, but in the body.
+/// Appends everything before the body. The version in `prefix` is not written, since it belongs to
+/// the body.
 pub fn write_prefix<'a>(
     out: &mut Vec<u8>,
     prefix: &Prefix<'_>,
@@ -57,7 +61,7 @@ pub fn write_prefix<'a>(
     write_register_ids(&mut writer, register_ids);
 }
 
-/// The body with one segment.
+/// Encodes a body with one segment.
 pub fn encode_body<'a, P>(
     segment: &str,
     version: i64,
@@ -95,5 +99,5 @@ where
     out
 }
 
-/// What a segment takes besides its zones' boxes, with a few short zone names.
+/// The approximate size of a segment without its boxes, given a few short zone names.
 const SEGMENT_LEN_ROUGHLY: usize = 512;

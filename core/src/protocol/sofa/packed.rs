@@ -1,7 +1,8 @@
-//! Long lists of pushes for clients that take them packed: a tenth of the bytes.
+//! Compression of long provider lists to about a tenth of their size, for clients that accept it.
 //!
-//! The `data` of such a push is not a map but the bytes of one, packed. The published clients never ask for that, and SOFARegistry 6 has a form of its own
-//! for those that speak Protobuf: so what is asked for here has a name of its own.
+//! The `data` of such a push is binary data that holds the compressed map. The official clients
+//! never request this, and SOFARegistry 6 has a different format for Protobuf clients, so this
+//! encoding has its own name.
 
 use bytes::Bytes;
 use zstd::zstd_safe::get_frame_content_size;
@@ -10,25 +11,26 @@ use super::MessageError;
 use crate::encoding::hessian::Writer;
 use crate::limits;
 
-/// What a client says as `acceptEncoding` that takes packed lists.
+/// The `acceptEncoding` value with which a client requests compressed lists.
 pub const ENCODING: &str = "hessian+zstd";
-/// The fastest: what takes longer saves little of texts that are so much alike.
+/// The fastest zstd level. Higher levels save little on such repetitive text.
 const LEVEL: i32 = 1;
 
-/// Whether a client that accepts these encodings takes packed lists.
+/// Returns whether these accepted encodings include compressed lists.
 pub(crate) fn is_among(encodings: Option<&str>) -> bool {
     let mut encodings = encodings.into_iter().flat_map(|all| all.split(','));
     encodings.any(|encoding| encoding.trim() == ENCODING)
 }
 
-/// The body of a push as such a client takes it: as it is, unless packing saves something and holds up nobody.
+/// Compresses a push body. Returns it unchanged if compression would save little or block the core
+/// for too long.
 pub(crate) fn pack(body: Bytes) -> Bytes {
     let range = limits::LIST_PACKED_BYTES_MIN..=limits::LIST_PACKED_BYTES_MAX;
     if !range.contains(&body.len()) {
         return body;
     }
     let packed = zstd::bulk::compress(&body, LEVEL);
-    // It fails only for want of memory.
+    // Compression fails only if memory runs out.
     let Some(packed) = packed.ok().filter(|packed| packed.len() < body.len() / 2) else {
         return body;
     };
@@ -37,7 +39,8 @@ pub(crate) fn pack(body: Bytes) -> Bytes {
     out.into()
 }
 
-/// What was packed. Nobody packs more than the limit, so whatever claims to be longer takes no memory.
+/// Decompresses a list. No server compresses more than the limit, so a larger declared size is
+/// refused before allocating.
 pub(super) fn unpack(packed: &[u8]) -> Result<Vec<u8>, MessageError> {
     let size = get_frame_content_size(packed).ok().flatten();
     let size = size.and_then(|size| usize::try_from(size).ok());
@@ -94,7 +97,7 @@ mod tests {
             limit: limits::LIST_PACKED_BYTES_MAX,
         };
         assert_eq!(unpack(&bomb), Err(refused));
-        // One that hides how much it is, and one that is cut.
+        // Every truncation is refused, including those that lose the declared size.
         let whole = zstd::bulk::compress(b"abc", LEVEL).expect("memory");
         assert_eq!(unpack(&whole).as_deref(), Ok(&b"abc"[..]));
         for len in 0..whole.len() {

@@ -1,7 +1,7 @@
-//! A client publishes its addresses, or takes them back.
+//! A client's request to publish its addresses, or to unpublish them.
 //!
-//! Fields on the wire: the 14 of [`BaseRegister`], `dataList`, `attributes`. A Node client has the last two the other way
-//! round and names the list's type. `dataList` is null when the event type is `UNREGISTER`.
+//! Fields on the wire: the 14 of [`BaseRegister`], `dataList`, `attributes`. The Node client swaps
+//! the last two and names the list's type. `dataList` is null when the event type is `UNREGISTER`.
 
 use super::base_register::{Registration, with_base, write_no_attributes};
 use super::fields::{begin_message, read_fields};
@@ -9,17 +9,17 @@ use super::{BaseRegister, EventType, MessageError, boxes};
 use crate::encoding::hessian::{Definition, Skim, Writer, definition, definition_len};
 use crate::model::boxes::Boxes;
 
-/// Name of the class.
+/// The Java class name.
 pub const CLASS: &str = "com.alipay.sofa.registry.core.model.PublisherRegister";
 
 const FIELDS: [&str; 16] = with_base(&[], &["dataList"]);
 const DEFINITION: [u8; definition_len(CLASS, &FIELDS)] = definition(CLASS, &FIELDS);
 
-/// An object of that class.
+/// The header of an object of this class.
 const OBJECT: [u8; 2] = [b'o', 0x90];
 /// An empty map.
 const NO_ATTRIBUTES: &[u8] = b"Mz";
-/// What the Java client sends, all versions of it.
+/// The definitions that all versions of the Java client send.
 static EXPECTED: [Definition; 2] = [
     Definition::new(&DEFINITION, CLASS, &FIELDS),
     boxes::EXPECTED,
@@ -28,13 +28,14 @@ static EXPECTED: [Definition; 2] = [
 /// A registration of a publisher.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublisherRegister<'a> {
-    /// Who publishes what.
+    /// The common registration fields.
     pub base: BaseRegister<'a>,
-    /// The published texts.
+    /// The published strings.
     pub boxes: Boxes,
 }
 
-/// A registration as the Java client nearly always writes it: names and texts in ASCII, no attributes.
+/// A registration as the Java client nearly always writes it: ASCII names and strings, and no
+/// attributes.
 #[derive(Debug)]
 pub(crate) struct Usual<'a> {
     pub(crate) registration: Registration<'a>,
@@ -42,7 +43,8 @@ pub(crate) struct Usual<'a> {
 }
 
 impl<'a> Usual<'a> {
-    /// Reads the content of a frame if it is such a one, several times as fast as [`PublisherRegister::decode`] reads any.
+    /// Decodes a frame's content if it has this form, several times faster than
+    /// [`PublisherRegister::decode`].
     #[inline]
     pub(crate) fn skim(content: &'a [u8]) -> Option<Self> {
         let mut skim = Skim(content.strip_suffix(NO_ATTRIBUTES)?);
@@ -58,7 +60,7 @@ impl<'a> Usual<'a> {
 }
 
 impl<'a> PublisherRegister<'a> {
-    /// What a message without any field is.
+    /// Returns the value of a message without any fields.
     pub fn empty() -> Self {
         Self {
             base: BaseRegister::empty(),
@@ -73,7 +75,8 @@ impl<'a> PublisherRegister<'a> {
         Ok(register)
     }
 
-    /// Reads the content of a frame into what was empty: a decoded one is 250 bytes, which are as dear to move as to read.
+    /// Decodes a frame's content into an empty value, in place. The value has 250 bytes, and moving
+    /// it costs as much as decoding it.
     pub fn read(&mut self, content: &'a [u8]) -> Result<(), MessageError> {
         let (class, mut reader) = begin_message(content, CLASS, &EXPECTED)?;
         if class.is_expected() {
@@ -127,7 +130,7 @@ mod tests {
         _ZONE\x08demo-app\x18com.demo.Svc:1.0@DEFAULT\x0dDEFAULT_GROUPNS\x00$6ed653d2-e57c-4947-\
         a14d-f8d1319bf4d4NNNN\x0aUNREGISTER\xe3L\x00\x00\x01\xa2\x01\x92\xf1VNMz";
 
-    /// Sent by the Node client: another order, another type of list.
+    /// Sent by the Node client, with a different field order and list type.
     const NODE: &[u8] =
         b"O\xc85com.alipay.sofa.registry.core.model.PublisherRegister\xa0\x0ainstanceId\x04zone\
         \x07appName\x06dataId\x05group\x09processId\x08registId\x08clientId\x0adataInfoId\x02ip\

@@ -1,7 +1,8 @@
 //! The push of a configuration value.
 //!
-//! Fields on the wire: `dataId`, `group`, `instanceId`, `version`, `configuratorRegistIds`, `dataBox`. The box is null when
-//! there is no value; the version is never null, for a client that meets one fails at the next.
+//! Fields on the wire: `dataId`, `group`, `instanceId`, `version`, `configuratorRegistIds`,
+//! `dataBox`. The box is null when there is no value. The version is never null, because a client
+//! that receives a null version fails on the next push.
 
 use super::MessageError;
 use super::boxes;
@@ -10,7 +11,7 @@ use super::received_data::write_register_ids;
 use crate::encoding::hessian::{Reader, Writer, definition, definition_len};
 use crate::model::names::{DataInfoId, RegisterId};
 
-/// Name of the class.
+/// The Java class name.
 pub const CLASS: &str = "com.alipay.sofa.registry.core.model.ReceivedConfigData";
 
 const FIELDS: &[&str] = &[
@@ -23,7 +24,7 @@ const FIELDS: &[&str] = &[
 ];
 const DEFINITION: [u8; definition_len(CLASS, FIELDS)] = definition(CLASS, FIELDS);
 
-/// Appends everything in front of the box.
+/// Appends everything before the box.
 pub fn write_prefix<'a>(
     out: &mut Vec<u8>,
     data_info_id: &DataInfoId,
@@ -40,7 +41,7 @@ pub fn write_prefix<'a>(
     write_register_ids(&mut writer, register_ids);
 }
 
-/// The box, which all configurators of the value share: null when there is none.
+/// Encodes the box that all configurators of the value share, or null if there is no value.
 pub fn encode_body(value: Option<&str>) -> Vec<u8> {
     let mut out = Vec::new();
     let mut writer = Writer::new(&mut out);
@@ -60,13 +61,13 @@ pub fn encode_body(value: Option<&str>) -> Vec<u8> {
 pub struct ReceivedConfigData {
     /// The data id.
     pub data_id: String,
-    /// Its group.
+    /// The group.
     pub group: String,
-    /// Its tenant.
+    /// The instance id (tenant).
     pub instance_id: String,
-    /// Clients take a value only if this is higher than what they have.
+    /// Clients accept the value only if this is higher than their version.
     pub version: Option<i64>,
-    /// Whom it is for.
+    /// The registration ids of the receiving configurators.
     pub configurator_regist_ids: Vec<String>,
     /// The value, if there is one.
     pub value: Option<String>,

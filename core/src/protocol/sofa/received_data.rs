@@ -1,10 +1,13 @@
-//! The push: who publishes what a client subscribed to.
+//! The push of a service's publishers to a subscriber.
 //!
 //! Fields on the wire: `dataId`, `group`, `instanceId`, `segment`, `scope`, `version`, `localZone`,
-//! `subscriberRegistIds`, `data` (zone → list of `DataBox`). The bytes come in two parts. The *prefix* is small and differs
-//! per connection: everything up to and including the registration ids. The *body* is the `data` map, encoded once per
-//! version and shared by all connections. Neither names a list's type nor refers back, so the body's bytes do not depend
-//! on the prefix; `DataBox` is class definition 1 and stands in front of the first box. For clients that take it so, a long body is [`packed`].
+//! `subscriberRegistIds`, `data` (zone → list of `DataBox`).
+//!
+//! The encoding has two parts. The *prefix* is small and differs per connection: everything up to
+//! and including the registration ids. The *body* is the `data` map, encoded once per version and
+//! shared by all connections. Neither names a list type or uses references, so the body does not
+//! depend on the prefix. `DataBox` is class definition 1, and precedes the first box. A long body
+//! is compressed for clients that accept it; see [`packed`].
 
 use std::borrow::Cow;
 
@@ -15,7 +18,7 @@ use crate::encoding::hessian::{Definition, Reader, Writer, definition, definitio
 use crate::model::boxes::Boxes;
 use crate::model::names::{DataInfoId, RegisterId, Scope};
 
-/// Name of the class.
+/// The Java class name.
 pub const CLASS: &str = "com.alipay.sofa.registry.core.model.ReceivedData";
 
 const FIELDS: &[&str] = &[
@@ -31,25 +34,25 @@ const FIELDS: &[&str] = &[
 ];
 const DEFINITION: [u8; definition_len(CLASS, FIELDS)] = definition(CLASS, FIELDS);
 
-/// What all known servers send.
+/// The definitions that all known servers send.
 static EXPECTED: [Definition; 2] = [Definition::new(&DEFINITION, CLASS, FIELDS), boxes::EXPECTED];
 
-/// What is the same for all subscribers of a connection that share a push.
+/// The fields common to all subscribers of a connection that share a push.
 #[derive(Clone, Copy, Debug)]
 pub struct Prefix<'a> {
-    /// What was subscribed to.
+    /// The subscribed service.
     pub data_info_id: &'a DataInfoId,
-    /// The data center as clients see it: the one of `availableSegments`.
+    /// The data center name, as listed in `availableSegments`.
     pub segment: &'a str,
     /// The subscribers' scope.
     pub scope: Scope,
-    /// Above every version pushed before.
+    /// The list's version, higher than every version pushed before.
     pub version: i64,
     /// The subscribers' zone.
     pub local_zone: &'a str,
 }
 
-/// Appends everything in front of the body.
+/// Appends everything before the body.
 pub fn write_prefix<'a>(
     out: &mut Vec<u8>,
     prefix: &Prefix<'_>,
@@ -77,7 +80,8 @@ pub(super) fn write_register_ids<'a>(
     writer.end();
 }
 
-/// The body of these zones with their publishers' texts, in this order and in a buffer of the exact size.
+/// Encodes the body for these zones and their publishers' strings, in this order, into a buffer of
+/// the exact size.
 pub fn encode_body<'a, P>(zones: impl Iterator<Item = (&'a str, P)> + Clone) -> Vec<u8>
 where
     P: Iterator<Item = &'a Boxes> + Clone,
@@ -89,7 +93,7 @@ where
     out
 }
 
-/// How many bytes [`encode_body`] makes.
+/// Returns the length of the result of [`encode_body`].
 pub fn body_len<'a, P>(zones: impl Iterator<Item = (&'a str, P)>) -> usize
 where
     P: Iterator<Item = &'a Boxes>,
@@ -112,7 +116,7 @@ where
     Writer::new(out).end();
 }
 
-/// Publishers that were packed, and where they stand.
+/// The offset of a compressed body, and its bytes.
 type Packed = (usize, Vec<u8>);
 
 /// A push as a client reads it.
@@ -120,21 +124,21 @@ type Packed = (usize, Vec<u8>);
 pub struct ReceivedData<'a> {
     /// The data id.
     pub data_id: Cow<'a, str>,
-    /// Its group.
+    /// The group.
     pub group: Cow<'a, str>,
-    /// Its tenant.
+    /// The instance id (tenant).
     pub instance_id: Cow<'a, str>,
     /// The data center.
     pub segment: Cow<'a, str>,
     /// The subscribers' scope.
     pub scope: Cow<'a, str>,
-    /// Clients take a push only if this is higher than what they have.
+    /// Clients accept the push only if this is higher than their version.
     pub version: Option<i64>,
     /// The subscribers' zone.
     pub local_zone: Cow<'a, str>,
-    /// Whom it is for.
+    /// The registration ids of the receiving subscribers.
     pub subscriber_regist_ids: Vec<Cow<'a, str>>,
-    /// The texts of all publishers by zone, in the order in which they came.
+    /// The strings of all publishers by zone, in the order received.
     pub data: Vec<(String, Boxes)>,
 }
 
@@ -143,7 +147,7 @@ impl<'a> ReceivedData<'a> {
     pub fn decode(content: &'a [u8]) -> Result<Self, MessageError> {
         let (mut push, packed) = Self::read(content)?;
         if let Some((at, packed)) = packed {
-            // What was packed refers to what stands before it.
+            // The compressed body relies on the class definitions before it.
             let whole = [&content[..at], &packed::unpack(&packed)?].concat();
             push.data = match ReceivedData::read(&whole)? {
                 (whole, None) => whole.data,
@@ -153,7 +157,7 @@ impl<'a> ReceivedData<'a> {
         Ok(push)
     }
 
-    /// With what stands packed in the place of its publishers, and where.
+    /// Decodes a push, and also returns its body if that is compressed.
     fn read(content: &'a [u8]) -> Result<(Self, Option<Packed>), MessageError> {
         let (mut push, mut packed) = (Self::default(), None);
         let (class, mut reader) = begin_message(content, CLASS, &EXPECTED)?;
@@ -197,7 +201,7 @@ fn read_register_ids<'a>(reader: &mut Reader<'a>) -> Result<Vec<Cow<'a, str>>, M
     })
 }
 
-/// Reads a map of zones to lists of boxes; null is an empty one.
+/// Reads a map from zones to lists of boxes; null is an empty map.
 pub(super) fn read_zones(
     reader: &mut Reader<'_>,
     content: &[u8],

@@ -1,7 +1,8 @@
-//! The answer to every registration.
+//! The response to every registration.
 //!
-//! Fields on the wire: `success`, `registId`, `version`, `refused`, `message`. Clients act on the first, third and fourth;
-//! a version that is not exactly the request's makes them send again, for ever.
+//! Fields on the wire: `success`, `registId`, `version`, `refused`, `message`. Clients act on
+//! `success`, `version` and `refused`. If the version differs from the request's, they resend
+//! forever.
 
 use std::borrow::Cow;
 use std::fmt::Display;
@@ -11,24 +12,24 @@ use super::fields::{read_message, read_name};
 use crate::encoding::hessian::{Writer, definition, definition_len};
 use crate::protocol::bolt::{Frame, Head, Kind, Status};
 
-/// Name of the class.
+/// The Java class name.
 pub const CLASS: &str = "com.alipay.sofa.registry.core.model.RegisterResponse";
 
 const FIELDS: &[&str] = &["success", "registId", "version", "refused", "message"];
 const DEFINITION: [u8; definition_len(CLASS, FIELDS)] = definition(CLASS, FIELDS);
 
-/// How a registration went.
+/// The result of a registration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RegisterResponse<'a> {
-    /// Whether the registration was taken; if not, the client tries again.
+    /// Whether the registration was handled. If not, the client retries.
     pub success: bool,
-    /// The request's.
+    /// The request's registration id.
     pub regist_id: Option<Cow<'a, str>>,
-    /// The request's.
+    /// The request's version.
     pub version: i64,
-    /// Whether the client must never send it again. It believes that only where `success` is true.
+    /// Whether the client must not retry. Clients honor this only if `success` is true.
     pub refused: bool,
-    /// For logs.
+    /// A message for logs.
     pub message: Option<Cow<'a, str>>,
 }
 
@@ -63,7 +64,8 @@ impl<'a> RegisterResponse<'a> {
     }
 }
 
-/// Appends the whole answer to a request that decodes but can never be taken; nothing to a one-way request.
+/// Appends the response frame that permanently refuses a request. Appends nothing for a one-way
+/// request.
 pub fn write_refusal(out: &mut Vec<u8>, request: &Frame<'_>, reason: &dyn Display) {
     if matches!(request.kind, Kind::OneWay { .. }) {
         return;

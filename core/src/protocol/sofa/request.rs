@@ -1,4 +1,4 @@
-//! What a client may ask a session for.
+//! The requests that a client can send to a session.
 
 use super::{
     CancelAddressRequest, ConfiguratorRegister, MessageError, PublisherRegister,
@@ -7,23 +7,23 @@ use super::{
 };
 use crate::protocol::bolt::{CODEC_HESSIAN, Frame};
 
-/// A decoded request. The names borrow from the frame, what will be kept does not.
+/// A decoded request. Names borrow from the frame; data that will be stored is owned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request<'a> {
-    /// Publish, or take back.
+    /// Publish or unpublish.
     PublisherRegister(PublisherRegister<'a>),
-    /// Subscribe, or take back.
+    /// Subscribe or unsubscribe.
     SubscriberRegister(SubscriberRegister<'a>),
-    /// Ask for a configuration value, or stop asking.
+    /// Subscribe to a configuration value, or unsubscribe.
     ConfiguratorRegister(ConfiguratorRegister<'a>),
-    /// Ask for the client's settings.
+    /// Fetch the client's settings.
     SyncConfigRequest(SyncConfigRequest<'a>),
-    /// End the registrations of some connections.
+    /// Remove the registrations of some connections.
     CancelAddressRequest(CancelAddressRequest),
 }
 
 impl<'a> Request<'a> {
-    /// The request in a frame of kind request or one-way.
+    /// Decodes the request in a request or one-way frame.
     pub fn of(frame: &Frame<'a>) -> Result<Self, MessageError> {
         if frame.codec == CODEC_HESSIAN || !is_known(frame.class) {
             Self::decode(frame.class, frame.content)
@@ -32,7 +32,7 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// The request of this class in Hessian content.
+    /// Decodes a request of this class from Hessian content.
     pub fn decode(class: &[u8], content: &'a [u8]) -> Result<Self, MessageError> {
         match Class::of(class) {
             Some(Class::Publisher) => {

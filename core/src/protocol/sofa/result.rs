@@ -1,4 +1,5 @@
-//! Success or not: the client's answer to a push, and the session's to a [`CancelAddressRequest`](super::CancelAddressRequest).
+//! A success flag: the client's response to a push, and the session's response to a
+//! [`CancelAddressRequest`](super::CancelAddressRequest).
 //!
 //! Fields on the wire: `success`, `message`.
 
@@ -9,7 +10,7 @@ use super::fields::read_message;
 use crate::encoding::hessian::{Writer, definition, definition_len};
 use crate::protocol::bolt::{Frame, Head, Kind, Status};
 
-/// Name of the class.
+/// The Java class name.
 pub const CLASS: &str = "com.alipay.sofa.registry.core.model.Result";
 
 const FIELDS: &[&str] = &["success", "message"];
@@ -18,9 +19,9 @@ pub(super) const DEFINITION: [u8; definition_len(CLASS, FIELDS)] = definition(CL
 /// The Java class `Result`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PushResult<'a> {
-    /// Whether it worked.
+    /// Whether the request succeeded.
     pub success: bool,
-    /// For logs.
+    /// A message for logs.
     pub message: Option<Cow<'a, str>>,
 }
 
@@ -49,7 +50,7 @@ impl<'a> PushResult<'a> {
     }
 }
 
-/// Appends the whole answer to a request that is not carried out; nothing to a one-way request.
+/// Appends the response frame that refuses a request. Appends nothing for a one-way request.
 pub fn write_refusal(out: &mut Vec<u8>, request: &Frame<'_>, reason: &str) {
     if matches!(request.kind, Kind::OneWay { .. }) {
         return;

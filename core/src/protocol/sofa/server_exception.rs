@@ -1,21 +1,22 @@
-//! The content of a response whose status says that the server failed.
+//! The content of a response whose status reports a server failure.
 //!
-//! Fields on the wire: `detailMessage`, `cause` (itself, which means none), `stackTrace` (an empty list that names its
-//! type: without the name a Java client on a closed JDK fails).
+//! Fields on the wire: `detailMessage`, `cause` (a self-reference, meaning no cause), `stackTrace`
+//! (an empty typed list). Without the list's type name, a Java client on a JDK with closed modules
+//! fails.
 
 use std::fmt::Display;
 
 use crate::encoding::hessian::{Writer, definition, definition_len};
 use crate::protocol::bolt::{Frame, Head, Kind, Status};
 
-/// Name of the class.
+/// The Java class name.
 pub const CLASS: &str = "com.alipay.remoting.rpc.exception.RpcServerException";
 
 const FIELDS: &[&str] = &["detailMessage", "cause", "stackTrace"];
 const DEFINITION: [u8; definition_len(CLASS, FIELDS)] = definition(CLASS, FIELDS);
 const STACK_TRACE_TYPE: &str = "[java.lang.StackTraceElement";
 
-/// Appends the content as both known versions of the Java library take it.
+/// Appends the content in a form that both known versions of the Java library accept.
 pub fn encode(out: &mut Vec<u8>, message: &str) {
     let mut writer = Writer::new(out);
     writer.raw(&DEFINITION);
@@ -26,7 +27,7 @@ pub fn encode(out: &mut Vec<u8>, message: &str) {
     writer.end();
 }
 
-/// Appends the whole response to a request that could not be answered; nothing to a one-way request.
+/// Appends the response frame for a failed request. Appends nothing for a one-way request.
 pub fn write_response(
     out: &mut Vec<u8>,
     request: &Frame<'_>,

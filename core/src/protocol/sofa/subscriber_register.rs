@@ -1,7 +1,8 @@
-//! A client subscribes, or takes a subscription back.
+//! A client's request to subscribe or unsubscribe.
 //!
-//! Fields on the wire: `scope`, the 14 of [`BaseRegister`], `attributes`. Clients of 6.x have `acceptEncoding` and
-//! `acceptMulti` behind `scope`; the published ones never set them. Ours says by the first that it takes [`packed`](super::packed) lists.
+//! Fields on the wire: `scope`, the 14 of [`BaseRegister`], `attributes`. 6.x clients have
+//! `acceptEncoding` and `acceptMulti` after `scope`, but the official ones never set them. Our
+//! client sets the first to request [compressed](super::packed) lists.
 
 use std::borrow::Cow;
 
@@ -11,7 +12,7 @@ use super::{BaseRegister, MessageError};
 use crate::encoding::hessian::{Writer, definition, definition_len};
 use crate::model::names::Scope;
 
-/// Name of the class.
+/// The Java class name.
 pub const CLASS: &str = "com.alipay.sofa.registry.core.model.SubscriberRegister";
 
 const FIELDS: [&str; 16] = with_base(&["scope"], &[]);
@@ -22,13 +23,13 @@ const DEFINITION_6: [u8; definition_len(CLASS, &FIELDS_6)] = definition(CLASS, &
 /// A registration of a subscriber.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubscriberRegister<'a> {
-    /// Who subscribes to what.
+    /// The common registration fields.
     pub base: BaseRegister<'a>,
-    /// How far to look for publishers.
+    /// Which publishers the subscriber sees.
     pub scope: Scope,
-    /// Compressions the client takes, with commas between them.
+    /// The compression formats that the client accepts, separated by commas.
     pub accept_encoding: Option<Cow<'a, str>>,
-    /// Whether the client takes one push with all data centers.
+    /// Whether the client accepts one push for all data centers.
     pub accept_multi: bool,
 }
 
@@ -57,7 +58,8 @@ impl<'a> SubscriberRegister<'a> {
         Ok(register)
     }
 
-    /// Appends the content as the Java client writes it: that of 6.x if one of its fields is set, else that of 5.4.2.
+    /// Appends the content as the Java client writes it: in the 6.x format if one of its fields is
+    /// set, and otherwise in the 5.4.2 format.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let is_6 = self.accept_multi || self.accept_encoding.is_some();
         let mut writer = Writer::new(out);
@@ -85,7 +87,7 @@ mod tests {
         \x0cDEFAULT_ZONE\x08demo-app\x18com.demo.Svc:1.0@DEFAULT\x0dDEFAULT_GROUPNS\x00$1935ae4c\
         -63bf-47d0-b359-6d4f97c00492NNNN\x08REGISTER\xe1L\x00\x00\x01\xa2\x01\x92\xe9\x84Mz";
 
-    /// Sent by the Java client 6.6.3, which has two fields more.
+    /// Sent by the Java client 6.6.3, which has two more fields.
     const SUBSCRIBE_6: &[u8] =
         b"O\xc86com.alipay.sofa.registry.core.model.SubscriberRegister\xa2\x05scope\x0eacceptEncod\
         ing\x0bacceptMulti\x0ainstanceId\x04zone\x07appName\x06dataId\x05group\x09processId\x08r\

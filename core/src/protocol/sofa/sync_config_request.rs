@@ -1,6 +1,6 @@
-//! A client asks, every 30 seconds, how often to ask and which segments to believe.
+//! A client's request, sent every 30 seconds, for its polling interval and the valid segments.
 //!
-//! Fields on the wire: `dataCenter`, `zone`. The answer depends on neither.
+//! Fields on the wire: `dataCenter`, `zone`. The response depends on neither.
 
 use std::borrow::Cow;
 
@@ -8,13 +8,13 @@ use super::MessageError;
 use super::fields::{read_message, read_name};
 use crate::encoding::hessian::{Writer, definition, definition_len};
 
-/// Name of the class.
+/// The Java class name.
 pub const CLASS: &str = "com.alipay.sofa.registry.core.model.SyncConfigRequest";
 
 const FIELDS: &[&str] = &["dataCenter", "zone"];
 const DEFINITION: [u8; definition_len(CLASS, FIELDS)] = definition(CLASS, FIELDS);
 
-/// A question for the client's settings.
+/// A request for the client's settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SyncConfigRequest<'a> {
     /// The client's data center.

@@ -1,13 +1,13 @@
-//! The answer to a [`SyncConfigRequest`](super::SyncConfigRequest).
+//! The response to a [`SyncConfigRequest`](super::SyncConfigRequest).
 //!
-//! Fields on the wire: `retryInterval`, `success`, `message`, `availableSegments`. The list is compared in order: it must
-//! be the same each time, or every subscriber is called again.
+//! Fields on the wire: `retryInterval`, `success`, `message`, `availableSegments`. Clients compare
+//! the list in order, and notify every subscriber again if it differs.
 
 use super::MessageError;
 use super::fields::{read_message, read_string, read_strings};
 use crate::encoding::hessian::{Writer, definition, definition_len};
 
-/// Name of the class.
+/// The Java class name.
 pub const CLASS: &str = "com.alipay.sofa.registry.core.model.SyncConfigResponse";
 
 const FIELDS: &[&str] = &["retryInterval", "success", "message", "availableSegments"];
@@ -16,13 +16,14 @@ const DEFINITION: [u8; definition_len(CLASS, FIELDS)] = definition(CLASS, FIELDS
 /// Settings for a client.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SyncConfigResponse {
-    /// How long to wait before the next question, in milliseconds; clients take no less than their own interval.
+    /// The delay before the next request, in milliseconds. Clients never go below their own
+    /// interval.
     pub retry_interval_ms: i32,
-    /// Whether the settings count.
+    /// Whether the settings are valid.
     pub success: bool,
-    /// For logs.
+    /// A message for logs.
     pub message: Option<String>,
-    /// Segments whose pushes are shown; none means all.
+    /// The segments whose pushes the client uses. An empty list means all.
     pub available_segments: Vec<String>,
 }
 
@@ -61,7 +62,7 @@ impl SyncConfigResponse {
     }
 }
 
-/// Appends the answer of a session whose pushes have these segments.
+/// Appends the response of a session whose pushes have these segments.
 pub fn write_success<'a>(out: &mut Vec<u8>, segments: impl ExactSizeIterator<Item = &'a str>) {
     write(out, 0, true, None, segments);
 }

@@ -1,4 +1,4 @@
-//! Two sides that shake hands, and all who should not succeed.
+//! Tests of successful handshakes, and of each way to fail one.
 
 use super::super::hello::{Advertised, Identity, Protocols, Purpose, Roles};
 use super::*;
@@ -34,7 +34,7 @@ fn secret(text: &[u8]) -> Option<Secret> {
     Some(Secret::new(text).expect("long enough"))
 }
 
-/// Both sides, and what each wants the other to receive.
+/// Both sides of a handshake, and the bytes in transit to each.
 struct Pair {
     dialler: Handshake,
     dialled: Handshake,
@@ -59,7 +59,7 @@ impl Pair {
         }
     }
 
-    /// Delivers until neither side has anything to say; `change` sees every delivery.
+    /// Delivers bytes until neither side has more to send. `change` sees every delivery.
     fn run(&mut self, mut change: impl FnMut(&mut Vec<u8>)) -> [Outcome; 2] {
         let mut outcomes = [Ok(None), Ok(None)];
         loop {
@@ -106,7 +106,7 @@ fn deliver(
         .map(|progress| progress.peer);
 }
 
-/// What both sides say of it: who refuses, and what the other hears.
+/// Returns one side's refusal and the reason that the other side received.
 fn refused([dialler, dialled]: [Outcome; 2]) -> (Refusal, Reason) {
     match (dialler, dialled) {
         (Err(Failed::Refused(refusal)), Err(Failed::RefusedByPeer(reason)))
@@ -339,7 +339,7 @@ fn every_truncation_waits_and_every_flipped_bit_on_the_way_fails_or_waits() {
 
 #[test]
 fn whoever_changes_a_word_on_the_way_and_sums_anew_is_found_out() {
-    // The checksum is for the cable; the proofs are for whoever stands between the two.
+    // The checksum detects corruption; the proofs detect a man in the middle.
     for delivery in 0..5 {
         let mut number = 0;
         let outcomes = Pair::new(hello(1), hello(2)).run(|bytes| {

@@ -1,14 +1,14 @@
-//! How many of some seats each node gets: by its weight, to within one.
+//! Divides a number of assignments among nodes by weight, to within one.
 
 use std::cmp::Reverse;
 
 use super::Candidate;
 
-/// Divides so many seats. No node gets more than it may, and those beyond the whole parts stay with nodes that have one already: a division that
-/// was carried out divides the same again.
+/// Returns each node's quota, up to its capacity. Remainders go to nodes that already have one, so
+/// recomputing an applied division gives the same result.
 ///
 /// # Panics
-/// If all together may not have so many.
+/// If the total capacity is too small.
 pub(super) fn quotas(
     nodes: &[Candidate],
     present: &[usize],
@@ -18,7 +18,7 @@ pub(super) fn quotas(
     let mut quotas = may_have.to_vec();
     let (mut left, mut weight) = (seats, total(nodes.iter()));
     let mut sharing: Vec<usize> = (0..nodes.len()).collect();
-    // Who cannot take its part leaves more to the others, of whom another may then be full.
+    // A node that cannot take its share leaves more for the others, which may fill another node.
     while let Some(full) = sharing
         .iter()
         .position(|&node| may_have[node] * weight <= left * usize::from(nodes[node].weight))

@@ -1,17 +1,19 @@
-//! The consistent-hash ring of nodes: each has points by its weight, and a slot is nearest to the nodes of the points that follow it.
+//! The consistent-hash ring. Each node has points in proportion to its weight, and a slot prefers
+//! the nodes whose points follow it.
 
 use super::Candidate;
 use crate::cluster::slots::Slot;
 use crate::model::names::{NodeId, mix};
 
-/// Points of a node for each of its weight. Parts are made equal elsewhere; so many make what a node leaves behind fall to all others.
+/// Ring points per unit of weight. Quotas equalize the shares; this many points spread a departing
+/// node's slots over all other nodes.
 const POINTS: u64 = 64;
 
 /// Nodes on a circle of 64-bit hashes.
 pub(super) struct Ring {
-    /// Points with the place of their node among the candidates, in order.
+    /// The sorted points, each with its node's index among the candidates.
     points: Vec<(u64, usize)>,
-    /// The points of each node, in order.
+    /// The sorted points of each node.
     of_node: Vec<Vec<u64>>,
 }
 
@@ -25,7 +27,7 @@ impl Ring {
         Self { points, of_node }
     }
 
-    /// The nodes in the order in which they follow a slot, around the whole circle: some of them often.
+    /// Iterates once around the ring from a slot. A node appears once for each of its points.
     pub(super) fn clockwise(&self, slot: Slot) -> impl Iterator<Item = usize> + '_ {
         let position = position(slot);
         let start = self.points.partition_point(|&(at, _)| at < position);
@@ -33,22 +35,22 @@ impl Ring {
         behind.iter().chain(before).map(|&(_, node)| node)
     }
 
-    /// How far a node is behind a slot.
+    /// Returns the clockwise distance from a slot to a node's nearest point.
     pub(super) fn distance(&self, slot: Slot, node: usize) -> u64 {
         let position = position(slot);
         let points = &self.of_node[node];
         let next = points.partition_point(|&at| at < position);
-        // Behind the last comes the first.
+        // Wrap around after the last point.
         points[next % points.len()].wrapping_sub(position)
     }
 }
 
-/// Slots that follow each other stand far apart: one node's neighbours get none of them in a row.
+/// Scatters consecutive slots, so that adjacent nodes do not get runs of them.
 fn position(slot: Slot) -> u64 {
     mix(u64::from(slot.0) + 1)
 }
 
-/// They depend on the node alone: what joins or leaves moves no other's.
+/// A node's points depend only on that node, so a membership change moves no other points.
 fn points_of(node: &Candidate) -> Vec<u64> {
     let NodeId(id) = node.id;
     let points = 1..=POINTS * u64::from(node.weight);

@@ -1,31 +1,33 @@
-//! Seats: of each slot so many, each for another node. They are given by need, then by the ring, and who has one keeps it unless it has too many.
+//! Places each slot on a number of distinct nodes, by quota and then by the ring. A node retains
+//! its slots unless it is over quota.
 
 use super::Candidate;
 use super::quotas::quotas;
 use super::ring::Ring;
 use crate::cluster::slots::Slot;
 
-/// The seats of all slots.
+/// The placement of all slots for one role: owner or replica.
 pub(super) struct Seats<'a> {
     nodes: &'a [Candidate],
     ring: &'a Ring,
-    /// Who has those of each slot.
+    /// The nodes assigned to each slot.
     pub(super) held: Vec<Vec<usize>>,
-    /// Who may have none of a slot, as it has something better; nobody, if nothing is said.
+    /// For each slot, the node that is excluded because it is the owner. Empty if no node is
+    /// excluded.
     barred: Vec<usize>,
     loads: Vec<Load>,
 }
 
-/// What one node has.
+/// The assignments of one node.
 #[derive(Clone, Default)]
 struct Load {
     seats: usize,
     quota: usize,
-    /// By core, as slots fall to cores there.
+    /// The number of assignments on each of the node's cores.
     of_core: Vec<usize>,
 }
 
-/// How much it matters to which cores a slot goes and from which it comes.
+/// Which loads a move must respect: only the nodes', also the receiving core's, or both cores'.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Care {
     Nodes,
@@ -47,7 +49,7 @@ impl Load {
         self.seats > self.quota
     }
 
-    /// How many each of its cores has, if all have equally many.
+    /// Returns the quota of each core under an even split.
     fn core_quota(&self) -> usize {
         self.quota.div_ceil(self.of_core.len())
     }
@@ -97,7 +99,8 @@ impl<'a> Seats<'a> {
         }
     }
 
-    /// Gives so many seats of each slot, those that are free first to one of its `heirs`.
+    /// Assigns each slot to the given number of nodes. A vacancy goes to one of the slot's
+    /// preferred nodes if possible.
     pub(super) fn settle<'b>(&mut self, each: usize, heirs: impl Fn(Slot) -> &'b [usize]) {
         let present: Vec<_> = self.loads.iter().map(|load| load.seats).collect();
         let mut may_have = vec![self.held.len(); self.nodes.len()];
@@ -119,7 +122,8 @@ impl<'a> Seats<'a> {
         (0..self.nodes.len()).for_each(|node| self.fetch(node));
     }
 
-    /// Leaves so many of a slot: of more, those whose nodes have most beyond their part go, and the last of equals.
+    /// Trims a slot to the given number of nodes. The node furthest over quota goes first, and the
+    /// last one on a tie.
     fn dismiss(&mut self, slot: Slot, each: usize) {
         while self.held[slot.index()].len() > each {
             let held = &self.held[slot.index()];
@@ -129,7 +133,7 @@ impl<'a> Seats<'a> {
         }
     }
 
-    /// Who is to have a free seat.
+    /// Chooses the node for a vacancy.
     fn next(&self, slot: Slot, heirs: &[usize]) -> usize {
         let may = |&node: &usize| self.may_have(slot, node);
         let has_room = |&node: &usize| may(&node) && self.loads[node].has_room();
@@ -142,7 +146,7 @@ impl<'a> Seats<'a> {
             .expect("there are more nodes than seats of a slot")
     }
 
-    /// A node that has fewer than its part takes the slots nearest to it from those that have too many.
+    /// Fills a node up to its quota with the nearest slots of nodes that are over quota.
     fn fetch(&mut self, to: usize) {
         if !self.loads[to].has_room() {
             return;
@@ -155,7 +159,7 @@ impl<'a> Seats<'a> {
                     return;
                 }
                 if let Some(place) = self.offered(slot, to, care) {
-                    // Whoever stays keeps its rank or moves up.
+                    // The remaining nodes keep their rank or move up.
                     let from = self.held[slot.index()].remove(place);
                     self.held[slot.index()].push(to);
                     self.loads[from].remove(slot);
@@ -165,7 +169,7 @@ impl<'a> Seats<'a> {
         }
     }
 
-    /// Which of a slot's seats another node may take over.
+    /// Returns the index of the slot's assignment that the node `to` may take over.
     fn offered(&self, slot: Slot, to: usize, care: Care) -> Option<usize> {
         let is_welcome = care < Care::NextCore || self.loads[to].core_has_room(slot);
         if !is_welcome || !self.may_have(slot, to) {

@@ -1,4 +1,5 @@
-//! What may be relied on whoever comes and goes: equal parts, little that moves, copies on distinct nodes.
+//! Tests of the assigner's guarantees: equal shares, minimal movement, and replicas on distinct
+//! nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +33,7 @@ fn nodes(weights: &[u16]) -> Vec<Node> {
         .collect()
 }
 
-/// The same slots, with these nodes up.
+/// Returns the same assignment with these nodes up.
 fn with_nodes(table: &Table, nodes: Vec<Node>) -> Table {
     let rows = table.rows().map(|(_, row)| row.clone());
     Table::new(Epoch::default(), nodes, Vec::new(), rows.collect())
@@ -44,7 +45,7 @@ fn founded(weights: &[u16], count: SlotCount) -> Table {
     Table::founded(nodes, Vec::new(), &wanted)
 }
 
-/// How many slots each node has as its owner, and as one that has a copy.
+/// Returns how many slots each node owns, and how many it replicates.
 fn parts(wanted: &[Wanted]) -> BTreeMap<NodeId, (usize, usize)> {
     let mut parts = BTreeMap::<_, (usize, usize)>::new();
     for wanted in wanted {
@@ -56,7 +57,8 @@ fn parts(wanted: &[Wanted]) -> BTreeMap<NodeId, (usize, usize)> {
     parts
 }
 
-/// What changes of owners there are, and of copies: nodes that must get a slot which they do not have.
+/// Returns the number of owner changes, and the number of slots that must be transferred to a new
+/// node.
 fn moved(before: &Table, after: &[Wanted]) -> (usize, usize) {
     let pairs = || before.rows().map(|(_, row)| row).zip(after);
     let owners = pairs()
@@ -81,7 +83,7 @@ fn assert_on_distinct_nodes(wanted: &[Wanted], copies: usize) {
     }
 }
 
-/// Weights of some nodes.
+/// Returns pseudo-random node weights.
 fn weights(seed: u64) -> Vec<u16> {
     let nodes = 1 + mix(seed) % 9;
     (0..nodes)

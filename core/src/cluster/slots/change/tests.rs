@@ -1,4 +1,4 @@
-//! What each change does to a table, and what holds for every table whatever the changes.
+//! Tests of each table change, and of the invariants that hold under any sequence of changes.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ fn node(id: u64, life: u64) -> Node {
     }
 }
 
-/// What each of the steps does to a table makes the next one.
+/// Applies each kind of change with the next table version.
 trait Next {
     fn then(&mut self, change: &Change) -> bool;
     fn joined(&mut self, node: Node) -> bool;
@@ -63,7 +63,7 @@ fn follow(id: u64) -> Change {
     }
 }
 
-/// What the owner of the slot reports when its learner is level.
+/// Returns the owner's report that the slot's learner is in sync.
 fn level(table: &Table) -> Change {
     let row = table.row(SLOT);
     let learner = row.learner().expect("a learner");
@@ -266,7 +266,7 @@ fn a_report_of_another_ownership_counts_for_nothing() {
     assert!(!table.then(&earlier));
 }
 
-/// The report about node 3, which is made learner for it.
+/// Makes node 3 the learner, and returns the report that it is in sync.
 fn level_of(table: &mut Table) -> Change {
     assert!(table.then(&learn(3)));
     level(table)
@@ -350,7 +350,8 @@ fn slots_that_are_none_change_nothing() {
     assert_eq!(table.epoch(), epoch);
 }
 
-/// Node 1 owns the slot, node 2 is its first replica, node 3 follows; and all three were killed.
+/// Node 1 owns the slot, node 2 is its first replica, and node 3 follows. All three have been
+/// killed.
 fn killed() -> Table {
     let mut table = copied();
     table.then(&complete(&table));
@@ -359,7 +360,7 @@ fn killed() -> Table {
 
 #[test]
 fn after_all_were_killed_a_slot_goes_to_whoever_is_back_and_had_it() {
-    // In each order in which they may come back, the last after it was missed.
+    // Try several orders of return. The last node is declared down before it returns.
     for [first, second, last] in [[1, 2, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]] {
         let mut table = killed();
 
@@ -370,7 +371,7 @@ fn after_all_were_killed_a_slot_goes_to_whoever_is_back_and_had_it() {
         let row = table.row(SLOT);
         let best = if last == 1 { 2 } else { 1 };
         assert_eq!(row.owner, NodeId(best), "{first} {second}");
-        // Owner or first replica: each may have gone on for a while without the other.
+        // The owner and the first replica may each have continued for a while without the other.
         let rivals: Vec<_> = row.rivals().collect();
         assert_eq!(rivals, [NodeId(3 - best)]);
     }
@@ -406,7 +407,7 @@ fn who_has_nothing_gives_a_slot_to_a_keeper_that_comes_back() {
 fn a_replica_that_was_left_behind_gives_a_slot_to_its_last_owner() {
     let mut table = killed();
     table.down(3, 30);
-    // Node 1 goes on alone, and is killed while nobody else is there.
+    // Node 1 continues alone, and is killed while no other replica is up.
     table.down(2, 20);
 
     table.joined(node(2, 21));
@@ -431,7 +432,7 @@ fn a_living_copy_succeeds_before_a_replica_that_was_left_behind() {
     assert_eq!(table.row(SLOT).owner, NodeId(3));
 }
 
-/// Changes something, likely or not, drawn from a number.
+/// Applies a pseudo-random change, whether plausible or not.
 fn change_anything(table: &mut Table, number: u64) -> bool {
     let id = NodeId(number / 16 % 5 + 1);
     let slots = vec![

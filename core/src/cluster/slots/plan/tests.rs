@@ -1,4 +1,4 @@
-//! Plans carried out: by owners that report at once what is asked of them.
+//! Tests that run plans to completion, with owners that report immediately.
 
 use std::collections::BTreeSet;
 
@@ -34,7 +34,7 @@ fn join(table: &mut Table, node: Node) {
     table.join(node, table.epoch().next());
 }
 
-/// The reports of all owners about this table.
+/// Returns the reports of all owners for this table.
 fn reports(table: &Table) -> [Change; 2] {
     let incomplete = table.rows().filter(|(_, row)| !row.is_complete);
     let complete = incomplete.map(|(slot, row)| Complete {
@@ -57,7 +57,7 @@ fn reports(table: &Table) -> [Change; 2] {
     ]
 }
 
-/// How many slots are under way to the node that most are under way to.
+/// Returns the highest number of slots being transferred to one node.
 fn most_under_way(table: &Table) -> usize {
     let counts = table.nodes().iter().map(|node| {
         let rows = table.rows();
@@ -67,11 +67,11 @@ fn most_under_way(table: &Table) -> usize {
     counts.max().unwrap_or(0)
 }
 
-/// Carries plans out until there is nothing to plan.
+/// Applies plans until there is nothing left to plan.
 fn carry_out(table: &mut Table, refill: Refill) {
     for _ in 0..2_000 {
         let changes = next(table, COPIES, refill);
-        // Who followed a replica that was lost learns without being planned.
+        // A follower becomes a learner without a plan when the first replica is lost.
         let bound = limits::SLOTS_UNDER_WAY_MAX.max(most_under_way(table));
         let before: Vec<BTreeSet<_>> = table
             .rows()

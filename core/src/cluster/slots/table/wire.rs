@@ -1,5 +1,5 @@
-//! A table as it travels: nodes stand in its rows as places in one list, so that all slots with three copies take less than 256 KiB whatever ids
-//! nodes have.
+//! The wire format of the slot table. Rows refer to nodes by index, so a full table with three
+//! nodes per slot is under 256 KiB whatever the node ids are.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,18 +8,18 @@ use super::{
 };
 use crate::model::names::NodeId;
 
-/// Everything in a table.
+/// The serialized form of a slot table.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Parts {
     epoch: Epoch,
     nodes: Vec<Node>,
     sessions: Vec<SessionNode>,
-    /// All nodes that stand in rows, those that are down too, in the order of their ids.
+    /// All nodes that appear in rows, including those that are down, sorted by id.
     named: Vec<NodeId>,
     rows: Vec<PackedRow>,
 }
 
-/// A row, its nodes as places among the named ones.
+/// A row whose nodes are indexes into the list of node ids.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct PackedRow {
     owner: u16,
