@@ -1,15 +1,19 @@
-//! Services by DNS: what they are called there, what is asked, and answers that are made once and given to many.
+//! The DNS protocol: names of services, questions, and answers that are encoded once for many
+//! clients.
 //!
 //! ```text
-//! com.example.Echo                                      com.example.Echo.rollcall
-//! com.example.Echo:1.0 in group G                       com.example.Echo--3a1.0._G.rollcall
-//! shop in group DEFAULT_GROUP of instance id staging    shop._DEFAULT_GROUP._staging.rollcall
-//! what no name has room for                             <32 digits of the SHA-256 of dataId#@#instanceId#@#group>--hash.rollcall
-//! an address that a service is at                       10-0-0-7--ip.rollcall
+//! com.example.Echo                    com.example.Echo.rollcall
+//! com.example.Echo:1.0 in group G     com.example.Echo--3a1.0._G.rollcall
+//! shop in instance id staging         shop._DEFAULT_GROUP._staging.rollcall
+//! a service too long for a DNS name   <hash>--hash.rollcall
+//! the address of a provider           10-0-0-7--ip.rollcall
 //! ```
 //!
-//! DNS takes `Echo` and `echo` for one name, and some who ask write everything small. So a service is found in whatever case it is asked for. Where two
-//! differ in nothing else, each is had with a letter in which they do as a byte: `--45cho`, `--65cho`.
+//! `<hash>` is the first 32 hexadecimal digits of the SHA-256 of `dataId#@#instanceId#@#group`.
+//!
+//! DNS names are case-insensitive and some resolvers lowercase them, so a service is found in any
+//! case. If two services differ only in case, escape a letter in which they differ: `--45cho`,
+//! `--65cho`.
 
 pub mod answer;
 pub mod names;

@@ -1,11 +1,13 @@
-//! gRPC as a server hears and says it (RFC 9113): clients call one method, and keep one stream on which both sides speak by themselves.
+//! The server side of gRPC over HTTP/2 (RFC 9113), without I/O. Nacos clients call one unary method
+//! and keep one bidirectional stream open.
 //!
 //! ```text
-//! frame ──► hear ──► a question, or what is said on the stream          write ◄── answers, and what the client is told
-//!              └───► what HTTP/2 wants answered: settings, pings, how much more may come
+//! frame ──► on_frame ──► a request or a stream message      write ◄── responses and pushes
+//!               └──────► HTTP/2 replies: settings, pings, window updates
 //! ```
 //!
-//! No byte of a long message is copied that many are told. All that a client can have us keep is bounded: its heads, its calls, what it began.
+//! A long message for many clients is shared, not copied. All memory that a client can make the
+//! server hold is bounded: headers, calls and partial messages.
 
 mod frame;
 mod heads;
@@ -28,30 +30,30 @@ use frame::{Frame, Kind};
 use heads::{Heads, Target};
 use message::{Coming, Partial};
 
-/// What clients call.
+/// The paths of the two gRPC methods.
 const CALL: &[u8] = b"/Request/request";
 const STREAM: &[u8] = b"/BiRequestStream/requestBiStream";
 
-/// Longest frame that every peer takes.
+/// The largest frame that every HTTP/2 peer must accept.
 const FRAME_BYTES_MAX: usize = 16 << 10;
-/// The most that a window may come to.
+/// The largest flow-control window.
 const WINDOW_MAX: i64 = (1 << 31) - 1;
-/// What a window is before anybody says otherwise.
+/// The initial flow-control window, until settings change it.
 const WINDOW_FIRST: u32 = (1 << 16) - 1;
-/// What may come on a connection before we took some of it.
+/// The receive window of the whole connection.
 const WINDOW_OF_ALL: u32 = 4 * limits::GRPC_WINDOW_BYTES;
-/// Whether a message is compressed, and its length.
+/// The message prefix: a compression flag and a length.
 const MESSAGE_HEAD_BYTES: usize = 5;
 
-/// The settings that are of interest, by their numbers.
+/// The identifiers of the HTTP/2 settings in use.
 const CALLS_MAX: u16 = 3;
 const WINDOW_OF_CALL: u16 = 4;
 const HEAD_BYTES_MAX: u16 = 6;
 
-/// `:status` 200, and `content-type` `application/grpc`.
+/// The HPACK encoding of `:status: 200` and `content-type: application/grpc`.
 const ANSWER_HEAD: &[u8] = b"\x88\x0f\x10\x10application/grpc";
 
-/// How a call ended, in the numbers of gRPC.
+/// A gRPC status code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Status(u8);
 
@@ -64,49 +66,49 @@ impl Status {
     const UNIMPLEMENTED: Self = Self(12);
 }
 
-/// What a client says.
+/// Something that a client sent.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Heard<'a> {
-    /// A question, to be answered under this number.
+    /// A unary request, to be answered on the same call.
     Asked {
-        /// Of the call.
+        /// The HTTP/2 stream id of the call.
         call: u32,
-        /// What is asked.
+        /// The request message.
         message: Bytes,
     },
-    /// Something on its stream.
+    /// A message on the bidirectional stream.
     Said(&'a [u8]),
-    /// The end of its stream: it can be told nothing any more.
+    /// The bidirectional stream ended, so the client cannot receive pushes.
     Over,
 }
 
-/// Where bytes go that leave together.
+/// A batch of output for one connection.
 pub trait Out {
-    /// Whether more may be appended now.
+    /// Whether more bytes may be appended.
     fn has_room(&mut self) -> bool;
-    /// Where to append bytes of one's own.
+    /// The buffer for bytes that are specific to this connection.
     fn own(&mut self) -> &mut Vec<u8>;
-    /// Appends bytes that others send, too.
+    /// Appends bytes that other connections send too.
     fn shared(&mut self, bytes: Bytes);
-    /// All of a message is there that the client is told on its stream, under this number.
+    /// Called when a push has been appended in full, with the number it was queued under.
     fn told(&mut self, message: &Message, number: Option<u32>);
 }
 
-/// One connection.
+/// The protocol state of one connection.
 #[derive(Debug)]
 pub struct Conversation {
     heads: Heads,
     calls: BTreeMap<u32, Call>,
-    /// The highest number that a call had.
+    /// The highest stream id so far.
     last: u32,
-    /// A head of which more is to come.
+    /// A header block that awaits CONTINUATION frames.
     begun: Option<Begun>,
-    /// The call on which the client is told things.
+    /// The id of the bidirectional stream.
     stream: Option<u32>,
-    /// How much may be said before the client has taken some of it, in all, and at first on a call.
+    /// The send window of the connection, and the initial send window of each call.
     window: i64,
     window_of_call: i64,
-    /// Bytes that came, and that the client does not know to be taken.
+    /// The bytes received since the last window update.
     taken: u32,
     waiting: VecDeque<Saying>,
     partial: Rc<Partial>,
@@ -118,15 +120,15 @@ struct Call {
     coming: Coming,
     window: i64,
     taken: u32,
-    /// When its question was begun, until that is whole.
+    /// When the request started, until it is complete.
     begun_at: Option<Instant>,
-    /// The client wants no answer any more.
+    /// The client reset the call and wants no response.
     is_given_up: bool,
-    /// The head of the answer is said.
+    /// The response headers have been sent.
     is_begun: bool,
 }
 
-/// A head in several frames.
+/// A header block that may span several frames.
 #[derive(Debug)]
 struct Begun {
     call: u32,
@@ -134,10 +136,10 @@ struct Begun {
     block: Vec<u8>,
 }
 
-/// What waits to be said.
+/// A message that waits to be sent.
 #[derive(Debug)]
 struct Saying {
-    /// None for the stream.
+    /// The call that it answers, or `None` for the bidirectional stream.
     call: Option<u32>,
     message: Message,
     number: Option<u32>,
@@ -152,7 +154,8 @@ impl Saying {
 }
 
 impl Conversation {
-    /// One that begins; `begun` counts bytes of messages that all clients of a core have begun.
+    /// Creates the state of a new connection. `partial_bytes` counts the bytes of partial messages
+    /// on all connections of the core.
     pub fn new(begun: Rc<Cell<usize>>) -> Self {
         Self {
             heads: Heads::default(),
@@ -168,8 +171,8 @@ impl Conversation {
         }
     }
 
-    /// Takes a frame as [`measure`] cuts them, tells what is said in it, and appends what HTTP/2 wants answered. After a fault there is nothing
-    /// more to be heard.
+    /// Handles one frame as delimited by [`measure`]. Passes its messages to `emit`, and appends
+    /// HTTP/2 replies to `out`. After an error the connection must be closed.
     pub fn hear(
         &mut self,
         now: Instant,
@@ -208,12 +211,12 @@ impl Conversation {
             }
             Kind::Window => self.on_window(&frame),
             Kind::Push => Err(Fault::Protocol),
-            // Its last word: it closes the connection.
+            // After GOAWAY the client closes the connection itself.
             Kind::GoAway | Kind::Other => Ok(()),
         }
     }
 
-    /// A part of a head came.
+    /// Handles a fragment of a header block.
     fn on_block(
         &mut self,
         now: Instant,
@@ -238,7 +241,7 @@ impl Conversation {
             self.last = call;
             self.open(now, call, target, out);
         } else if !ends {
-            // A second head can only end a call.
+            // A second header block is valid only as trailers.
             return Err(Fault::Protocol);
         }
         if ends {
@@ -291,7 +294,7 @@ impl Conversation {
             frame::window(0, std::mem::take(&mut self.taken), out);
         }
         let Some(call) = self.calls.get_mut(&frame.stream) else {
-            // It was refused or given up while this was under way.
+            // The call was refused or reset while this frame was in flight.
             let is_over = frame.stream != 0 && frame.stream <= self.last;
             return is_over.then_some(()).ok_or(Fault::Protocol);
         };
@@ -304,7 +307,7 @@ impl Conversation {
         let mut asked = None;
         let taken = call.coming.take(frame.data()?, |message| match target {
             Target::Stream => tell(Heard::Said(message)),
-            // One question is all that a call has.
+            // A unary call has only one request.
             _ if is_asked || asked.is_some() => {}
             _ => asked = Some(Bytes::copy_from_slice(message)),
         });
@@ -328,7 +331,7 @@ impl Conversation {
         }
     }
 
-    /// The client says nothing more on a call.
+    /// Handles the end of the client's side of a call.
     fn on_end(
         &mut self,
         call: u32,
@@ -360,7 +363,8 @@ impl Conversation {
         self.waiting.retain(|it| it.call != Some(frame.stream));
         let is_answered = self.waiting.len() < waited;
         if let Some(call) = self.calls.get_mut(&frame.stream) {
-            // It has its place until it is answered: nobody asks more by giving up.
+            // The call counts against the limit until it is answered, so resets cannot buy more
+            // concurrent requests.
             call.is_given_up = true;
             if is_answered || call.begun_at.is_some() {
                 self.calls.remove(&frame.stream);
@@ -378,7 +382,7 @@ impl Conversation {
             return Err(Fault::TooLong);
         }
         let is_window = |setting: &&[u8; 6]| setting[..2] == WINDOW_OF_CALL.to_be_bytes();
-        // The last word counts.
+        // The last value wins.
         if let Some(&[_, _, v0, v1, v2, v3]) = settings.iter().rfind(is_window) {
             let window = i64::from(u32::from_be_bytes([v0, v1, v2, v3]));
             let more = window - self.window_of_call;
@@ -410,7 +414,7 @@ impl Conversation {
         is_right.then_some(()).ok_or(Fault::Window)
     }
 
-    /// Answers a call.
+    /// Queues the response to a call.
     pub fn answer(&mut self, now: Instant, call: u32, message: Message) {
         match self.calls.get(&call) {
             Some(known) if known.is_given_up => drop(self.calls.remove(&call)),
@@ -419,13 +423,13 @@ impl Conversation {
         }
     }
 
-    /// Tells the client something on its stream.
+    /// Queues a message on the bidirectional stream.
     pub fn say(&mut self, now: Instant, message: Message, number: Option<u32>) {
         self.wait(now, None, message, number);
     }
 
     fn wait(&mut self, since: Instant, call: Option<u32>, message: Message, number: Option<u32>) {
-        // Bounded by the calls, and by whoever asks for room before it tells something.
+        // Bounded by the calls, and by the caller, which checks for room before it pushes.
         self.waiting.push_back(Saying {
             call,
             message,
@@ -435,21 +439,23 @@ impl Conversation {
         });
     }
 
-    /// Whether something waits to be said, or a client waits to be heard.
+    /// Whether there is output to write, including headers that a client waits for.
     pub fn owes(&self) -> bool {
         !self.waiting.is_empty() || self.is_waited_for()
     }
 
-    /// Whether a call has its head and no more. Some clients hold the rest back until the kernel has acknowledged that (`nacos.md` 6.3).
+    /// Whether the newest call has sent only its headers. Some clients use Nagle's algorithm and
+    /// hold back the request until TCP has acknowledged those.
     fn is_waited_for(&self) -> bool {
         let newest = self.calls.get(&self.last);
         newest.is_some_and(|call| call.begun_at.is_some() && !call.is_begun)
     }
 
-    /// Writes what may leave. True if some of it did.
+    /// Writes as much as flow control and `out` allow. Returns true if a queued message made
+    /// progress.
     pub fn write(&mut self, out: &mut impl Out) -> bool {
         if self.is_waited_for() {
-            // An acknowledgement goes with it at once.
+            // The response headers carry the TCP acknowledgement, which would otherwise be delayed.
             self.begin_answer(self.last, out.own());
         }
         let (mut place, mut has_said) = (0, false);
@@ -467,7 +473,8 @@ impl Conversation {
         has_said
     }
 
-    /// Writes one frame of what waits there: whether that is all of it, or nothing if there is no room.
+    /// Writes one frame of the queued message at `index`. Returns whether the message is complete,
+    /// or `None` if there is no room.
     fn write_of(&mut self, place: usize, out: &mut impl Out) -> Option<bool> {
         let saying = &mut self.waiting[place];
         let stream = saying.call.or(self.stream)?;
@@ -507,7 +514,7 @@ impl Conversation {
         Some(true)
     }
 
-    /// Ends calls of which the client says or takes nothing more. True if there were some.
+    /// Ends the calls whose request or response has stalled. Returns true if there were any.
     pub fn give_up_on_late(&mut self, now: Instant, out: &mut Vec<u8>) -> bool {
         let is_late = |since: Instant| now.since(since) >= limits::GRPC_CALL_MAX;
         let calls = self.calls.iter();
@@ -541,7 +548,7 @@ impl Conversation {
     }
 }
 
-/// Says what this side wants, as soon as the client has said that it speaks HTTP/2.
+/// Sends the server's settings, in response to the connection preface.
 fn greet(out: &mut Vec<u8>) {
     let settings = [
         (CALLS_MAX, limits::GRPC_CALLS_MAX),
@@ -557,7 +564,7 @@ fn greet(out: &mut Vec<u8>) {
     frame::window(0, WINDOW_OF_ALL - WINDOW_FIRST, out);
 }
 
-/// Ends a call with its status, behind the head of the answer if that was not said.
+/// Ends a call with a status. `with_headers` prepends the response headers, if they were not sent.
 fn end(call: u32, status: Status, with_head: bool, out: &mut Vec<u8>) {
     let mut block = Vec::new();
     if with_head {
@@ -571,7 +578,7 @@ fn end(call: u32, status: Status, with_head: bool, out: &mut Vec<u8>) {
     frame::write(Kind::Headers, flags, call, &block, out);
 }
 
-/// What is said last to a client that does not keep to the protocol.
+/// Appends the GOAWAY frame for a client that violated the protocol.
 pub fn farewell(fault: Fault, out: &mut Vec<u8>) {
     let mut last = [0; 8];
     last[4..].copy_from_slice(&fault.number().to_be_bytes());

@@ -1,4 +1,5 @@
-//! A service for whoever has no client of a registry: JSON, encoded once per version and shared by all who are told.
+//! The JSON provider list for clients without a registry library. It is encoded once per version
+//! and shared by all of them.
 
 use std::borrow::Cow;
 
@@ -9,7 +10,7 @@ use crate::model::names::{DataInfoId, RegisterId, Uuid};
 use crate::model::publisher::Publisher;
 use crate::model::version::DatumVersion;
 
-/// A service and who provides it, by zone and then by id.
+/// A service and its providers, ordered by zone and then by id.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct List<'a> {
@@ -19,7 +20,7 @@ pub struct List<'a> {
     instance_id: Cow<'a, str>,
     #[serde(borrow)]
     group: Cow<'a, str>,
-    /// As text: it has more digits than numbers in JavaScript.
+    /// The version, as a string because it exceeds the exact integers of JavaScript.
     pub version: String,
     /// One entry for each published value.
     #[serde(borrow)]
@@ -40,13 +41,14 @@ pub struct Provider<'a> {
 }
 
 impl<'a> List<'a> {
-    /// Decodes a push body, the only form in which a list travels from its home core to its readers. Published values are not interpreted.
+    /// Decodes a push body, the only form in which a list travels from its home core to its
+    /// readers. Published values are not interpreted.
     pub fn decode(body: &'a [u8]) -> Option<Self> {
         serde_json::from_slice(body).ok()
     }
 }
 
-/// The whole list.
+/// Encodes the list of a service.
 pub fn encode<'a>(
     service: &DataInfoId,
     version: DatumVersion,
@@ -70,7 +72,7 @@ pub fn encode<'a>(
     serde_json::to_vec(&list).expect("texts")
 }
 
-/// By what id nodes know a provider that is called so: the same on each of them.
+/// The registration id for a provider name. Every node derives the same one.
 pub fn register_id(provider: &str) -> RegisterId {
     let digest: [u8; 32] = Sha256::digest(provider).into();
     let (first, _) = digest.split_first_chunk().expect("it is longer");

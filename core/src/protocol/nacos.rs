@@ -1,7 +1,8 @@
-//! The dialects of Nacos clients, gRPC and HTTP: what they ask, and how a service looks to them.
+//! The Nacos naming protocol over gRPC and HTTP: requests, responses and the encoding of services.
 //!
-//! An instance of theirs is a publisher with one text, an address that says the rest behind a question mark ([`instance`]): so clients of both
-//! worlds find each other under the same names. Nothing else of the registry knows that there are two.
+//! A Nacos instance is a publisher with one value: an address with the remaining fields as a query
+//! string (see [`instance`]). Nacos and SOFARegistry clients therefore find each other under the
+//! same names, and the rest of the registry does not distinguish them.
 
 pub mod datagram;
 pub mod form;
@@ -23,41 +24,42 @@ pub use persistent::Persistent;
 pub use service_info::Wanted;
 pub use settings::Settings;
 
-/// The namespace of whoever names none. To clients of SOFARegistry it is the default instance id.
+/// The default Nacos namespace. It corresponds to the default instance id of SOFARegistry.
 pub const PUBLIC: &str = "public";
 
-/// Between a group and a name, where both are written as one.
+/// The separator in `group@@name`.
 const GROUPED: &str = "@@";
 
-/// How clients of Nacos and of SOFARegistry see each other's publishers.
+/// How Nacos and SOFARegistry clients see each other's publishers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Worlds {
-    /// Not at all.
+    /// Subscribers see only the publishers of their own protocol.
     pub are_apart: bool,
-    /// The clusters of those are the zones of these.
+    /// Nacos clusters map to SOFARegistry zones, and the reverse.
     pub clusters_are_zones: bool,
 }
 
 impl Worlds {
-    /// Whether a subscriber sees this publisher, who is one `of_nacos` or none.
+    /// Whether a subscriber sees this publisher. `is_nacos` is true for a Nacos subscriber.
     pub(crate) fn show(self, register_id: &RegisterId, of_nacos: bool) -> bool {
         !self.are_apart || cluster_of(register_id).is_some() == of_nacos
     }
 
-    /// The zone in which the instance of this id is published, if its cluster says which.
+    /// The zone of a Nacos instance, if its cluster determines one.
     pub fn zone_of(self, register_id: &RegisterId) -> Option<&str> {
         let cluster = cluster_of(register_id).filter(|_| self.clusters_are_zones)?;
         (cluster != instance::DEFAULT_CLUSTER).then_some(cluster)
     }
 
-    /// The cluster of whoever is published in this zone without one.
+    /// The cluster under which Nacos clients see a publisher of another protocol, if its zone
+    /// determines one.
     pub(crate) fn cluster_of(self, register_id: &RegisterId, zone: &Name) -> Option<String> {
         let has_zone = self.clusters_are_zones && cluster_of(register_id).is_none();
         has_zone.then(|| zone.to_string())
     }
 }
 
-/// What an instance is called within its service.
+/// The registration id of an instance: `ip#port#cluster`.
 pub fn register_id(instance: &Instance) -> RegisterId {
     let Instance {
         ip, port, cluster, ..
@@ -65,7 +67,8 @@ pub fn register_id(instance: &Instance) -> RegisterId {
     RegisterId::new(&format!("{ip}#{port}#{cluster}"))
 }
 
-/// The cluster of an instance that is called so. None of another publisher: those have canonical UUIDs.
+/// The cluster in the id of a Nacos instance. Returns `None` for other publishers, whose ids are
+/// canonical UUIDs.
 fn cluster_of(register_id: &RegisterId) -> Option<&str> {
     let RegisterId::Text(text) = register_id else {
         return None;
@@ -74,19 +77,19 @@ fn cluster_of(register_id: &RegisterId) -> Option<&str> {
     (address.split('#').count() == 2).then_some(cluster)
 }
 
-/// The name of a service, as a client gave it: blank where it said nothing.
+/// The name of a service as a client sent it. Omitted parts are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Service {
-    /// What other servers would call a tenant.
+    /// The namespace, also called the tenant.
     pub namespace: String,
-    /// Its group.
+    /// The group.
     pub group: String,
-    /// Its own name.
+    /// The name within the group.
     pub name: String,
 }
 
 impl Service {
-    /// What it is called everywhere else.
+    /// The id of this service in the registry.
     pub fn data_info_id(&self, names: &mut Interner) -> DataInfoId {
         let namespace = match self.namespace.as_str() {
             PUBLIC => "",

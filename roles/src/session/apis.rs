@@ -1,6 +1,7 @@
 //! The gateway of one core, together with the Nacos and `/v1` front ends on top of it.
 //!
-//! The worker calls this type for everything that involves more than one of them: startup, shutdown, timers and the session's output.
+//! The worker calls this type for everything that involves more than one of them: startup,
+//! shutdown, timers and the session's output.
 
 use std::cell::{Cell, RefCell};
 use std::net::{IpAddr, TcpListener};
@@ -25,30 +26,32 @@ use super::http::HttpApi;
 use super::http_port::HttpPort;
 use super::nacos::Nacos;
 
-/// What operators have set about these clients.
+/// The configuration of the gateway and its front ends.
 #[derive(Clone, Debug)]
 pub(crate) struct ApiOptions {
-    /// Of publishers whose client knows no zones.
+    /// The zone of publishers whose protocol has no zones.
     pub(crate) zone: Name,
-    /// How they and others see each other.
+    /// Which publishers are visible across protocols.
     pub(crate) worlds: Worlds,
-    /// What clients at these addresses ask is written to the log.
+    /// The client addresses whose Nacos requests are logged.
     pub(crate) traced: Arc<[IpAddr]>,
-    /// Where operators ask what they ask other servers at the clients' port.
+    /// The admin port. Admin requests that arrive on the clients' HTTP port are redirected to it.
     pub(crate) operators_port: u16,
-    /// From which the secrets of keys are reckoned.
+    /// The root secret from which the secrets of access keys are derived.
     pub(crate) root: Option<Secret>,
-    /// Whether nobody may do anything without a key.
+    /// Whether every request needs an access key.
     pub(crate) demands_keys: bool,
 }
 
-/// Where Nacos clients of a core arrive.
+/// The listeners of one core for Nacos and `/v1` clients.
 #[derive(Debug, Default)]
 pub(crate) struct ApiListeners {
     pub(crate) grpc: Vec<TcpListener>,
-    /// On one core of a node: what is kept alive by beats must be known where they arrive.
+    /// Only one core of a node has these: heartbeats must reach the core that tracks their
+    /// instance.
     pub(crate) http: Vec<HttpListener>,
-    /// On the same: by it come those who ask for services at the operators' port.
+    /// Receives the connections that request `/v1` paths on the admin port. It is on the same core
+    /// as `http`.
     pub(crate) from_operators: Option<Passage>,
 }
 
@@ -144,7 +147,7 @@ impl ClientApis {
         self.is_quiet() && self.nacos.prepare_sleep(now, deadline)
     }
 
-    /// Carries out what the session wants of one of these connections.
+    /// Applies an effect of the session to a gateway connection.
     pub(crate) fn perform(&self, effect: ClientEffect, session: &mut Session) {
         let Some(connection) = self.gateway.find(effect.connect_id()) else {
             return;
@@ -163,7 +166,8 @@ impl ClientApis {
         }
     }
 
-    /// Runs the periodic sweep if it is due: heartbeat and lease expiry, health checks and liveness probes.
+    /// Runs the periodic sweep if it is due: heartbeat and lease expiry, health checks and liveness
+    /// probes.
     pub(crate) fn look(&self, now: Instant) {
         if self.gateway.connections() == 0
             || now.since(self.swept_at.get()) < limits::NACOS_LOOK_EVERY

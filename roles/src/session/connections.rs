@@ -1,7 +1,8 @@
-//! Who wants to know when clients come and go.
+//! Callbacks for client connects and disconnects.
 //!
-//! A listener lives on one data core and is told there, between two frames: it must not wait, and what it collects for
-//! others it hands over by message. The log of connections is one; a program that embeds the node brings its own.
+//! A listener lives on one core and is called there between two frames. It must not block, and it
+//! must pass data to other threads by message. The connection log is one listener; a program that
+//! embeds the node can add its own.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,19 +10,19 @@ use std::sync::Arc;
 use rollcall_core::model::names::{ConnectId, CoreId};
 use rollcall_io::net::{EndedBy, Reason};
 
-/// Is told of each client connection of one core: once when it opens, once when it ends.
+/// Observes the client connections of one core: once when each opens, once when it ends.
 pub trait ConnectionListener {
-    /// A client has connected; `local` is the address of ours that it dialled.
+    /// A client connected to this node's address `local`.
     fn connected(&mut self, connect_id: ConnectId, peer: SocketAddr, local: SocketAddr);
 
-    /// The connection ended, after everything that came on it was handled.
+    /// The connection ended, and all its requests have been handled.
     fn disconnected(&mut self, connect_id: ConnectId, ended_by: EndedBy);
 }
 
-/// Makes the listeners of a core, on that core's thread.
+/// Creates the listeners of a core, on that core's thread.
 pub type MakeListeners = Arc<dyn Fn(CoreId) -> Vec<Box<dyn ConnectionListener>> + Send + Sync>;
 
-/// A line per connection: at `debug` when it comes and goes by itself, at `info` when it was our doing.
+/// Logs connections: ordinary opens and closes at `debug`, closes that the server forced at `info`.
 #[derive(Debug)]
 pub struct ConnectionLog;
 
@@ -32,7 +33,7 @@ impl ConnectionListener for ConnectionLog {
 
     fn disconnected(&mut self, connect_id: ConnectId, ended_by: EndedBy) {
         match ended_by {
-            // Bad frames are told of by the address, and not each.
+            // Bad frames are logged per address elsewhere, not per connection.
             EndedBy::Us(reason) if !matches!(reason, Reason::Drain | Reason::BadFrame) => {
                 tracing::info!(target: "rollcall::connections", connection = %connect_id, ?reason, "client connection closed by the server");
             }

@@ -1,13 +1,14 @@
-//! Services by DNS, on each core for itself.
+//! The DNS front end. Each core answers its own questions.
 //!
 //! ```text
-//! question ──► a name that is followed ──► its answer, made once for each type and version, copied behind the question
-//!         └──► a new name ──► followed as any subscriber follows it ──► its first list ──► those who wait are answered
+//! question ──► cached name ──► answer, encoded once per type and version
+//!         └──► new name ──► subscribe ──► first list ──► answer the pending questions
 //! ```
 //!
-//! A name is followed until nobody has asked for it for a while, so its providers lie here when the next one asks. One that no service is called
-//! exactly may mean a service all the same, which is looked for (`dns/seeking.rs`). Nobody shows a key by DNS: what the anonymous may subscribe to is
-//! told, and nothing else.
+//! A name stays subscribed until it has not been queried for a while, so its providers are at hand
+//! for the next question. A name that matches no service exactly may still refer to one, which a
+//! search of the cluster finds. DNS has no authentication: it reveals only services that anonymous
+//! clients may subscribe to.
 
 mod names;
 mod seeking;
@@ -37,18 +38,18 @@ use crate::session::gateway::{Follower, Gateway, List, Lists};
 use names::Names;
 use waiting::{Waiting, Way};
 
-/// How often is looked for names that nobody asks for any more, and for whoever waits in vain.
+/// How often idle names and overdue questions are removed.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// What operators have set about answers.
+/// The configuration of the DNS front end.
 #[derive(Clone, Debug)]
 pub(crate) struct Rules {
     pub(crate) terms: Terms,
-    /// Where those are who ask.
+    /// Maps client addresses to zones.
     pub(crate) zones: Zones,
-    /// Whether whoever is in a zone is told of that one alone.
+    /// Whether a client gets only the providers of its own zone, if there are any.
     pub(crate) own_zone_only: bool,
-    /// How many an address gets in full.
+    /// The number of full UDP answers per second and client address.
     pub(crate) answers_per_second: u32,
 }
 
@@ -70,7 +71,7 @@ impl Rules {
             terms: Terms {
                 domain: domain.0.clone(),
                 ttl: *ttl_s,
-                // Where it is any address, nobody knows which one others reach.
+                // For a wildcard listener, the address that others reach is unknown.
                 servers: at.into_iter().filter(|ip| !ip.is_unspecified()).collect(),
             },
             zones: zones.0.clone(),
@@ -80,7 +81,7 @@ impl Rules {
     }
 }
 
-/// Those who ask one core.
+/// The DNS server of one core.
 pub(crate) struct Dns {
     itself: Weak<Self>,
     gateway: Rc<Gateway>,
@@ -88,28 +89,28 @@ pub(crate) struct Dns {
     address: SocketAddr,
     desk: RefCell<Option<Desk>>,
     streams: RefCell<Option<Streams>>,
-    /// Whoever follows names for all that ask, from the first question on.
+    /// Subscribes on behalf of all DNS clients. Created for the first question.
     follower: RefCell<Option<Follower>>,
     names: RefCell<Names>,
-    /// In the order in which they came.
+    /// The questions that wait for a list, in order of arrival.
     waiting: RefCell<Vec<Waiting>>,
-    /// Somebody looks for what names mean.
+    /// The search task is running.
     is_seeking: Cell<bool>,
     rates: RefCell<Rates>,
     stats: RefCell<Stats>,
     looked_at: Cell<Instant>,
 }
 
-/// What somebody says.
+/// A received DNS message.
 struct Asking<'a> {
     from: IpAddr,
     bytes: &'a [u8],
-    /// How much may be answered by datagram; over a connection it is all there is.
+    /// The size limit of a UDP answer; `None` over TCP.
     room: Option<usize>,
 }
 
 impl Dns {
-    /// Answers what is asked at these sockets; nothing where there are none.
+    /// Starts serving on these sockets. Returns `None` if there are none.
     pub(crate) fn start(
         gateway: &Rc<Gateway>,
         sockets: Sockets,
@@ -142,7 +143,8 @@ impl Dns {
         Ok(Some(dns))
     }
 
-    /// Answers the questions that are there, up to a bound: registrations and pushes have their turn after. False if there were none.
+    /// Answers a bounded batch of UDP questions, so that registrations and pushes also get their
+    /// turn. Returns false if there were none.
     pub(crate) fn serve(&self, now: Instant) -> bool {
         let mut desk = self.desk.borrow_mut();
         let count = desk.as_mut().map_or(0, |desk| {
@@ -162,7 +164,8 @@ impl Dns {
         count > 0
     }
 
-    /// Appends the answer. If there is none before the first list, it goes its way then.
+    /// Appends the answer to `out`. If the name has no list yet, the question is queued and
+    /// answered through `reply_to` later.
     fn answer(
         &self,
         now: Instant,
@@ -219,7 +222,8 @@ impl Dns {
         }
     }
 
-    /// Begins to follow a name that nobody has asked for lately. An error is the answer where there is nothing to follow.
+    /// Subscribes to a name that is not cached. If there is nothing to subscribe to, the error is
+    /// the answer to send.
     fn begin(
         &self,
         now: Instant,
@@ -248,7 +252,7 @@ impl Dns {
             })
     }
 
-    /// Whether whoever shows no key may subscribe to this.
+    /// Whether anonymous clients may subscribe to a service.
     fn may_be_told(&self, service: &DataInfoId) -> bool {
         let keys = self.gateway.keys().borrow();
         keys.may(None, Right::Subscribe, service)
@@ -272,7 +276,7 @@ impl Dns {
         if let Some(former) = names.make_room() {
             follower.follow(&former.service, &former.id, false);
         }
-        // The name may mean another service, of which it may be told.
+        // A denied name is cached too, because it may refer to another service that is allowed.
         let is_allowed = self.may_be_told(&service);
         let name = names.add(now, question.name.clone(), service, is_allowed);
         if is_allowed {
@@ -281,7 +285,7 @@ impl Dns {
         Ok(())
     }
 
-    /// Lets go what nobody asks for any more, and whoever waits in vain.
+    /// Removes idle names and fails overdue questions, if a sweep is due.
     pub(crate) fn look(&self, now: Instant) {
         if now.since(self.looked_at.get()) < LOOK_EVERY {
             return;
@@ -301,20 +305,20 @@ impl Dns {
         has_some.then(|| self.looked_at.get() + LOOK_EVERY)
     }
 
-    /// Whether this core may sleep as far as they are concerned: whoever asks from here on wakes it.
+    /// Returns whether the core may sleep. If it may, the next question wakes it.
     pub(crate) fn prepare_sleep(&self) -> bool {
         let mut desk = self.desk.borrow_mut();
         desk.as_mut().is_none_or(Desk::prepare_sleep)
     }
 
-    /// Answers nobody any more: whoever asks finds the port closed, and asks another node at once.
+    /// Closes the sockets, so that resolvers fail over to another node at once.
     pub(crate) fn stop(&self) {
         self.desk.take();
         self.streams.take();
         self.follower.take();
     }
 
-    /// Adds what it has counted.
+    /// Adds the DNS counters to `stats`.
     pub(crate) fn tell_counts(&self, stats: &mut Stats) {
         stats.add(&self.stats.borrow());
         stats.dns_names += self.names.borrow().len() as u64;
@@ -334,7 +338,7 @@ impl Lists for Dns {
     }
 
     fn end(&self) {
-        // Rights may be others by now. Who waits asks again.
+        // Permissions may have changed, so the cache is dropped. Waiting clients retry.
         self.names.borrow_mut().clear();
         self.waiting.take();
         self.follower.take();

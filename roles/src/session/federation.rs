@@ -1,8 +1,10 @@
-//! The connections of a data core to other data centers: in each it is a client of whichever session node takes it.
+//! The connections of one core to other data centers. In each, the core is an ordinary Bolt client
+//! of some session node.
 //!
-//! One that is lost is dialled again, at another server of the center if it has several, and what is followed there is said anew. Until then its
-//! lists stay as they were told last. Where nodes are named that tell who takes clients, they are asked before each dial, so that servers may come
-//! and go there.
+//! A lost connection is reopened, to another server if the data center has several, and its
+//! subscriptions are sent again. Until then the last received lists stay in use. If discovery
+//! addresses are configured, the server list is fetched before each attempt, so the remote servers
+//! can change.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -32,70 +34,71 @@ use rollcall_io::tls::Trust;
 use crate::config::Advertise;
 use crate::runtime::admin_client::Door;
 
-/// Memory for what comes that is kept between two lists.
+/// The largest receive buffer that is retained between lists.
 const BUFFER_KEPT_BYTES: usize = 256 << 10;
-/// Where a node tells who takes clients: `host:port;host:port`.
+/// The path at which a node lists the session servers, as `host:port;host:port`.
 const SERVERS: &str = "/api/servers/query";
 
-/// Those of one core.
+/// The connections of one core to all remote data centers.
 pub(crate) struct Centers {
-    /// What servers there take this node for.
+    /// The application name that this node reports to remote servers.
     app: Name,
-    /// By what it knows servers that speak TLS, and what it shows them.
+    /// The certificate authority and client certificate for servers that use TLS.
     trust: Option<Trust>,
     lines: BTreeMap<Name, Rc<Line>>,
     inbox: Rc<Inbox>,
 }
 
-/// What came from all of them.
+/// The lists received from all data centers, until the worker takes them.
 struct Inbox {
     ringer: Ringer,
     told: RefCell<Vec<Told>>,
-    /// What that takes.
+    /// The total size of the queued lists.
     told_bytes: Cell<usize>,
-    /// A connection was lost, or is there again.
+    /// A data center became unreachable or reachable.
     has_news: Cell<bool>,
-    /// Whoever waits until the core has taken up what there is.
+    /// The connections that wait for the worker to empty the queue.
     waiting: RefCell<Vec<Waker>>,
 }
 
-/// The way to one center.
+/// The connection to one data center, across reconnects.
 struct Line {
     center: Name,
     trust: Option<Trust>,
     servers: RefCell<Vec<Box<str>>>,
-    /// Who took clients there when a node told that last.
+    /// The session servers from the last successful discovery.
     discovered: RefCell<Vec<Box<str>>>,
     client: RefCell<Client>,
-    /// What the server has yet to be told.
+    /// The bytes that have yet to be sent.
     unsaid: RefCell<Vec<u8>>,
     speaker: RefCell<Option<Waker>>,
     state: Cell<State>,
-    /// The server of this connection has said something.
+    /// The server of the current connection has sent something.
     is_heard: Cell<bool>,
-    /// No server was heard since one was dialled last.
+    /// The last connection attempt got no response from any server.
     is_lost: Cell<bool>,
-    /// What is logged of registrations that were refused there.
+    /// Limits the log lines about refused subscriptions.
     refusals: Seldom,
 }
 
-/// What follows a service of another center. What it sees of others there is not that server's to tell.
+/// A subscription to a remote service. Its scope excludes what the remote side receives from
+/// further data centers.
 fn subscriber(service: DataInfoId) -> Registration {
     Registration::Subscriber(service, Scope::DataCenter)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// Nobody is dialled: nothing is followed there, or operators do not want it.
+    /// No connection is needed: there is no subscription, or the data center is not configured.
     Unused,
-    /// It is being dialled, or will be soon.
+    /// A connection is being opened, or will be after a backoff.
     Dialled,
-    /// There is a connection.
+    /// The connection is open.
     Up,
 }
 
 impl Centers {
-    /// None yet. Whatever they tell rings.
+    /// Starts without data centers. Received lists wake the worker.
     pub(crate) fn new(ringer: Ringer, data_center: &str, trust: Option<Trust>) -> Self {
         Self {
             trust,
@@ -111,7 +114,7 @@ impl Centers {
         }
     }
 
-    /// These are the other centers from here on, and their servers.
+    /// Sets the remote data centers and their servers.
     pub(crate) fn be(&mut self, centers: Vec<Center>) {
         for line in self.lines.values() {
             line.servers.take();
@@ -120,13 +123,13 @@ impl Centers {
             self.line(&name).servers.replace(servers);
         }
         self.lines.values().for_each(|line| self.tend(line));
-        // What is followed in one that is gone is followed again if it comes back.
+        // A removed data center keeps its subscriptions, which resume if it is added again.
         let is_known = |line: &Rc<Line>| !line.servers.borrow().is_empty() || line.follows() > 0;
         self.lines.retain(|_, line| is_known(line));
         self.inbox.has_news.set(true);
     }
 
-    /// Has a center tell of a service from here on. Which servers it has may be heard later.
+    /// Subscribes to a service in a data center, whose servers may be configured later.
     pub(crate) fn follow(&mut self, center: &Name, service: DataInfoId) {
         let line = Rc::clone(self.line(center));
         let subscriber = subscriber(service);
@@ -134,7 +137,7 @@ impl Centers {
         self.tend(&line);
     }
 
-    /// Has it tell of that service no more.
+    /// Unsubscribes from a service in a data center.
     pub(crate) fn unfollow(&mut self, center: &Name, service: &DataInfoId) {
         let line = Rc::clone(self.line(center));
         let subscriber = subscriber(service.clone());
@@ -150,7 +153,8 @@ impl Centers {
         })
     }
 
-    /// Has a center dialled that is wanted, and sees to it that one is left that is not.
+    /// Connects to a data center that is needed. Otherwise wakes its task, which disconnects if it
+    /// is not needed.
     fn tend(&self, line: &Rc<Line>) {
         match line.state.get() {
             State::Unused if line.is_wanted() => {
@@ -161,12 +165,12 @@ impl Centers {
         }
     }
 
-    /// Whether nothing has come.
+    /// Whether nothing is queued for the worker.
     pub(crate) fn is_quiet(&self) -> bool {
         self.inbox.told.borrow().is_empty() && !self.inbox.has_news.get()
     }
 
-    /// Takes up what has come.
+    /// Takes the received lists.
     pub(crate) fn take(&self) -> Vec<Told> {
         self.inbox
             .waiting
@@ -177,12 +181,12 @@ impl Centers {
         self.inbox.told.take()
     }
 
-    /// Whether [`Self::trouble`] may be another since this was asked last.
+    /// Whether the set of unreachable data centers may have changed since the last call.
     pub(crate) fn take_news(&self) -> bool {
         self.inbox.has_news.take()
     }
 
-    /// The centers that are not reached, if there are some.
+    /// A message that names the unreachable data centers, if there are any.
     pub(crate) fn trouble(&self) -> Option<String> {
         let lost: Vec<_> = self.lost().map(|line| &*line.center).collect();
         let say = |lost: String| {
@@ -191,12 +195,12 @@ impl Centers {
         (!lost.is_empty()).then(|| say(lost.join(", ")))
     }
 
-    /// How many centers are not reached.
+    /// The number of unreachable data centers.
     pub(crate) fn lost_count(&self) -> usize {
         self.lost().count()
     }
 
-    /// How many services are followed in all of them together.
+    /// The number of subscriptions in all data centers.
     pub(crate) fn follows(&self) -> usize {
         self.lines.values().map(|line| line.follows()).sum()
     }
@@ -208,7 +212,7 @@ impl Centers {
 
 impl Inbox {
     fn put(&self, told: Told) {
-        // Bounded by `has_room`: whoever brings more waits for it.
+        // Bounded by `wait_for_room`, which each connection awaits before it reads more.
         self.told_bytes.set(self.told_bytes.get() + told.weight());
         self.told.borrow_mut().push(told);
         self.ringer.ring_if_asleep();
@@ -219,7 +223,7 @@ impl Inbox {
         self.ringer.ring_if_asleep();
     }
 
-    /// Waits until the core has taken up enough.
+    /// Waits until the queue is below its limits.
     async fn has_room(&self) {
         poll_fn(|context| {
             if self.told.borrow().len() < limits::CENTER_LISTS_WAITING_MAX
@@ -228,7 +232,7 @@ impl Inbox {
                 return Poll::Ready(());
             }
             let mut waiting = self.waiting.borrow_mut();
-            // Bounded by the centers: each waits once.
+            // Bounded by the data centers: each waits at most once.
             if !waiting.iter().any(|it| it.will_wake(context.waker())) {
                 waiting.push(context.waker().clone());
             }
@@ -275,16 +279,16 @@ impl Line {
         }
     }
 
-    /// Changes what is followed. A server that is not there is told when it is.
+    /// Changes the subscriptions. Without a connection, they are sent when one opens.
     fn change<T>(&self, change: impl FnOnce(&mut Client, Now) -> T) {
         change(&mut self.client.borrow_mut(), Clock::now());
         self.wake();
     }
 
-    /// Keeps a connection for as long as the center is wanted.
+    /// Maintains a connection for as long as the data center is needed.
     async fn keep(self: Rc<Self>, inbox: Rc<Inbox>) {
         let mut backoff = Backoff::default();
-        // Cores and nodes spread over the servers.
+        // A random start spreads cores and nodes over the servers.
         let mut tries = random() as usize;
         while let Some(named) = self.named(tries) {
             tries = tries.wrapping_add(1);
@@ -308,14 +312,15 @@ impl Line {
         inbox.tell_news();
     }
 
-    /// Which of those that operators named is next; none if the center is not wanted any more.
+    /// The next configured address, or `None` if the data center is not needed.
     fn named(&self, tries: usize) -> Option<Box<str>> {
         let servers = self.servers.borrow();
         let server = servers.get(tries % servers.len().max(1));
         server.filter(|_| self.follows() > 0).cloned()
     }
 
-    /// One of those who take clients there, as this node tells; while it is silent, as one did last.
+    /// Picks a session server from the list that `node` returns. If it does not respond, the
+    /// previous list is used.
     async fn discover(&self, node: &str, tries: usize) -> Option<Box<str>> {
         let node = Door::open_to_all(node.to_owned(), self.trust.clone());
         let asked = rt::on_thread(move || node.ask("GET", SERVERS, ""));
@@ -332,7 +337,7 @@ impl Line {
         servers.get(tries % servers.len().max(1)).cloned()
     }
 
-    /// Dials a server and stays for as long as it can. Tells why it could not, or no longer.
+    /// Connects to a server and serves the connection. Returns the reason why it failed or ended.
     async fn visit(
         &self,
         server: &str,
@@ -367,7 +372,8 @@ impl Line {
         sealed.map_err(|error| error.to_string())
     }
 
-    /// A connection has ended, or there was none. While another server takes the place of one that was heard, nothing is wrong.
+    /// Handles a closed connection or a failed attempt. Losing a server that had responded is not
+    /// an outage yet: the next attempt decides.
     fn be_without(&self, server: &str, why: &str, inbox: &Inbox) {
         let center = &*self.center;
         if self.is_heard.take() {
@@ -390,7 +396,7 @@ impl Line {
         }
     }
 
-    /// The server has said something.
+    /// Records that the server has sent something.
     fn be_heard(&self, inbox: &Inbox) {
         self.is_heard.set(true);
         if self.is_lost.take() {
@@ -399,7 +405,7 @@ impl Line {
         }
     }
 
-    /// Speaks and hears until there is nobody to speak to. Tells why.
+    /// Reads and writes until the connection ends, and returns the reason.
     async fn converse(&self, wire: &Dialled, inbox: &Inbox) -> String {
         self.unsaid.take();
         self.client.borrow_mut().connected(Clock::monotonic());
@@ -416,7 +422,7 @@ impl Line {
             let unsaid = poll_fn(|context| {
                 let mut unsaid = self.unsaid.take();
                 if unsaid.is_empty() {
-                    // Whoever listens judges whether it is silent.
+                    // The read loop detects a silent server.
                     let _ = self.client.borrow_mut().go_on(Clock::now(), &mut unsaid);
                 }
                 if !unsaid.is_empty() || !self.is_wanted() {
@@ -452,7 +458,7 @@ impl Line {
         }
     }
 
-    /// Nothing has come for long. Tells if that was so too often.
+    /// Sends a heartbeat after a long silence. Fails if too many went unanswered.
     fn ask_for_life(&self) -> Result<(), String> {
         let (mut client, mut unsaid) = (self.client.borrow_mut(), self.unsaid.borrow_mut());
         let lives = client.go_on(Clock::now(), &mut unsaid);
@@ -460,7 +466,7 @@ impl Line {
         lives.map_err(|silent| silent.to_string())
     }
 
-    /// Takes the frames that are there.
+    /// Handles the complete frames in `buffer`.
     fn take(&self, buffer: &mut Vec<u8>, inbox: &Inbox) -> Result<(), String> {
         let mut taken = 0;
         while let Decoded::Frame { frame, len } =
@@ -471,13 +477,13 @@ impl Line {
             match heard.map_err(|it| it.to_string())? {
                 None | Some(Heard::Taken(_) | Heard::Value { .. }) => {}
                 Some(Heard::Refused { why, .. }) => {
-                    if let Some(unsaid) = self.refusals.pass() {
+                    if let Some(suppressed) = self.refusals.pass() {
                         let center = &*self.center;
                         tracing::warn!(
                             target: "rollcall::centers",
                             center,
                             why,
-                            unsaid,
+                            unsaid = suppressed,
                             "remote data center refused a subscription"
                         );
                     }

@@ -1,6 +1,10 @@
-//! The protocol-neutral layer between a core's session and its clients that do not speak Bolt.
+//! The shared layer between a core's session and its clients that do not speak Bolt.
 //!
-//! The session knows only connections, requests and pushes. The gateway gives each Nacos, HTTP or DNS client a virtual connection, and queues that connection's events for the worker. The events of one client are handled in order, and a request without credit waits for it, as on a Bolt connection. The gateway also holds the core's access keys and its channel to the control executor.
+//! The session knows only connections, requests and pushes. The gateway gives each Nacos, HTTP or
+//! DNS client a virtual connection, and queues that connection's events for the worker. The events
+//! of one client are handled in order, and a request without credit waits for it, as on a Bolt
+//! connection. The gateway also holds the core's access keys and its channel to the control
+//! executor.
 
 pub(crate) mod access;
 mod connection;
@@ -44,7 +48,7 @@ pub(crate) use list::{List, Lists};
 pub(crate) use permit::RequestPermit;
 pub(crate) use watcher::Follower;
 
-/// So much of what one client says is heard before others have their turn.
+/// The most events of one connection that are handled before other connections get their turn.
 const HEARD_PER_TURN: usize = 256;
 
 /// What a gateway is created with.
@@ -71,7 +75,7 @@ pub(crate) struct Gateway {
     keys: SharedKeys,
     connections: RefCell<Slab<Rc<Connection>>>,
     /// The generation of the next connection id.
-    opened: Cell<u32>,
+    next_generation: Cell<u32>,
     /// Connections with queued events, each at most once.
     unheard: RefCell<VecDeque<Rc<Connection>>>,
     /// The number of connectionless clients of each address.
@@ -79,8 +83,9 @@ pub(crate) struct Gateway {
     /// The number of service list requests in progress.
     lists: Cell<usize>,
     /// The number of malformed or refused requests.
-    refused: Cell<u64>,
-    /// When this core last resumed after a stall. A client that disconnects soon afterwards may have timed out because of it.
+    refused_count: Cell<u64>,
+    /// When this core last resumed after a stall. A client that disconnects soon afterwards may
+    /// have timed out because of it.
     stood_still_at: Cell<Instant>,
 }
 
@@ -96,11 +101,11 @@ impl Gateway {
             worlds: options.worlds,
             keys: Rc::new(RefCell::new(options.keys)),
             connections: RefCell::default(),
-            opened: Cell::default(),
+            next_generation: Cell::default(),
             unheard: RefCell::default(),
             visitors: RefCell::default(),
             lists: Cell::default(),
-            refused: Cell::default(),
+            refused_count: Cell::default(),
             stood_still_at: Cell::default(),
         }
     }
@@ -120,8 +125,8 @@ impl Gateway {
         let mut connections = self.connections.borrow_mut();
         let place = connections.vacant_entry();
         let slot = u32::try_from(place.key()).expect("fewer than descriptors");
-        let generation = self.opened.get();
-        self.opened.set(generation.wrapping_add(1));
+        let generation = self.next_generation.get();
+        self.next_generation.set(generation.wrapping_add(1));
         let id = ConnectId {
             core: self.core,
             slot: ConnectId::FOREIGN_SLOTS + slot,
@@ -142,7 +147,7 @@ impl Gateway {
             {
                 EndedBy::PeerUnheard
             }
-            // It did as it was asked, and registers again elsewhere.
+            // The client obeyed a redirect and will register on another node.
             EndedBy::Peer if connection.leaves_by.get().is_some() => EndedBy::Us(Reason::Drain),
             ended_by => ended_by,
         };
@@ -164,7 +169,7 @@ impl Gateway {
         }
     }
 
-    /// What is known of a client beside what the session knows.
+    /// The details of a connection that the session does not track, for admin queries.
     pub(crate) fn facts(&self, id: ConnectId) -> Facts {
         let Some(connection) = self.find(id) else {
             return Facts::default();
@@ -178,7 +183,7 @@ impl Gateway {
         }
     }
 
-    /// How many connections there are.
+    /// The number of open connections.
     pub(crate) fn connections(&self) -> usize {
         self.connections.borrow().len()
     }
@@ -188,16 +193,16 @@ impl Gateway {
         connections.iter().map(|(_, it)| it.id).collect()
     }
 
-    /// How many requests were not understood.
+    /// The number of malformed or refused requests.
     pub(crate) fn refused(&self) -> u64 {
-        self.refused.get()
+        self.refused_count.get()
     }
 
     pub(crate) fn count_refused(&self) {
-        self.refused.set(self.refused.get() + 1);
+        self.refused_count.set(self.refused_count.get() + 1);
     }
 
-    /// Has the core hear this of a connection.
+    /// Queues an event of a connection and wakes the worker.
     pub(crate) fn note(&self, connection: &Rc<Connection>, heard: Heard) {
         if connection.note(heard) {
             self.list(Rc::clone(connection));
@@ -206,16 +211,17 @@ impl Gateway {
     }
 
     pub(crate) fn list(&self, connection: Rc<Connection>) {
-        // Bounded by the connections: each is there once.
+        // Bounded by the connections: each is queued at most once.
         self.unheard.borrow_mut().push_back(connection);
     }
 
-    /// The connections that said something since this was asked last.
+    /// Takes the connections that have queued events.
     pub(crate) fn take_unheard(&self) -> VecDeque<Rc<Connection>> {
         self.unheard.take()
     }
 
-    /// Has what a connection says heard, one after the other as long as each is taken.
+    /// Passes a connection's events to `handle` in order, until `handle` returns one for lack of
+    /// credit.
     pub(crate) fn hear(
         &self,
         connection: &Rc<Connection>,
@@ -227,7 +233,8 @@ impl Gateway {
             };
             let is_over = matches!(heard, Heard::Closed(_));
             if let Err(heard) = is_taken(heard) {
-                // It stays listed until there is credit.
+                // The connection stays marked as scheduled. The session resumes it when there is
+                // credit.
                 return connection.put_back(heard);
             }
             if is_over {
@@ -240,7 +247,8 @@ impl Gateway {
         self.list(Rc::clone(connection));
     }
 
-    /// Takes a push from the session and delivers it to the connection's watcher. If there is no watcher, returns the push for the front end to send.
+    /// Takes a push from the session and delivers it to the connection's watcher. If there is no
+    /// watcher, returns the push for the front end to send.
     pub(crate) fn take_push(
         &self,
         connection: &Rc<Connection>,
@@ -272,18 +280,20 @@ impl Gateway {
         None
     }
 
-    /// A push needs no answer of the client.
+    /// Marks a push as sent and acknowledged, when no acknowledgement from the client will come.
     pub(crate) fn settle(&self, connection: &Rc<Connection>, number: u32) {
         self.note(connection, Heard::Sent(number));
         let is_taken = true;
         self.note(connection, Heard::Acknowledged { number, is_taken });
     }
 
-    /// Sends `probe` to idle clients, and cuts those that do not answer, do not read, or have ignored a redirect.
+    /// Sends `probe` to idle clients, and cuts those that do not answer, do not read, or have
+    /// ignored a redirect.
     pub(crate) fn check_liveness(&self, now: Instant, probe: fn() -> Message) {
         for (_, connection) in &*self.connections.borrow() {
             if connection.reader.borrow().is_some() {
-                // It lives as long as the HTTP connection of whoever reads.
+                // A watcher sends nothing. It lives until its owner, such as an HTTP response,
+                // drops it.
                 connection.be_heard(now);
             }
             if connection.line.stalled_for() > limits::WRITE_STALL_MAX {
@@ -305,7 +315,8 @@ impl Gateway {
         }
     }
 
-    /// Restarts all idle timers after a stall, during which this core could not read from its clients.
+    /// Restarts all idle timers after a stall, during which this core could not read from its
+    /// clients.
     pub(crate) fn stood_still(&self, now: Instant) {
         self.stood_still_at.set(now);
         for (_, connection) in &*self.connections.borrow() {
@@ -313,7 +324,8 @@ impl Gateway {
         }
     }
 
-    /// When this core last resumed after a stall. Heartbeat and lease timeouts count from then at the earliest.
+    /// When this core last resumed after a stall. Heartbeat and lease timeouts count from then at
+    /// the earliest.
     pub(crate) fn last_stall(&self) -> Instant {
         self.stood_still_at.get()
     }

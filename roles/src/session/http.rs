@@ -1,11 +1,16 @@
-//! Services for whoever has nothing but `curl`, at the port where clients find servers, and at that of Nacos clients that speak HTTP.
+//! The `/v1` API: service discovery with plain HTTP and JSON, for clients without a registry
+//! library.
+//!
+//! It is served on the Nacos HTTP port and on the session role's admin port. Every route accepts
+//! `?group=` and `?instanceId=`.
 //!
 //! ```text
-//! GET    /v1/services                       names                                   ?group=&instanceId= with each
-//! GET    /v1/services/NAME                  who provides it; ETag is its version    ?wait=SECONDS for another than If-None-Match, or ?after=
-//! GET    /v1/services/NAME                  Accept: text/event-stream: the same, and each change; Last-Event-ID is the version that is known
-//! PUT    /v1/services/NAME/PROVIDER         provides it for ?ttl=SECONDS            again before they are over
-//! DELETE /v1/services/NAME/PROVIDER         no more
+//! GET    /v1/services                 list service names
+//! GET    /v1/services/NAME            list providers; the ETag is the version
+//!          ?wait=SECONDS              wait for a version other than If-None-Match or ?after=
+//!          Accept: text/event-stream  stream the list and its changes; resume with Last-Event-ID
+//! PUT    /v1/services/NAME/PROVIDER   register for ?ttl=SECONDS; repeat to renew
+//! DELETE /v1/services/NAME/PROVIDER   deregister
 //! ```
 
 mod changes;
@@ -30,7 +35,7 @@ use rollcall_core::limits;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::{DataInfoId, RegisterId};
 use rollcall_core::protocol::nacos::{Form, Service};
-use rollcall_core::session::request::Request as Word;
+use rollcall_core::session::request::Request as SessionRequest;
 use rollcall_io::clock::Clock;
 use rollcall_io::executor::rt;
 use rollcall_io::http::{Body, Request, Response, Sink};
@@ -45,25 +50,26 @@ use changes::Once;
 use compression::Packed;
 use leases::Leases;
 
-/// How all these paths begin.
+/// The prefix of all service routes.
 pub(super) const SERVICES: &str = "/v1/services";
-/// All of this for programs.
+/// The path of the OpenAPI description.
 pub(super) const DESCRIBED_AT: &str = "/v1/openapi.json";
 pub(super) const DESCRIPTION: &str = include_str!("../../openapi.json");
-/// What comes again and again.
+/// The content type of server-sent events.
 const EVENTS: &str = "text/event-stream";
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
-/// Whoever reads a stream hears something so often, and is found to be gone.
+/// How often an idle event stream gets a comment line. A failed write reveals a client that is
+/// gone.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(15);
-/// Longest wait for another version.
+/// The longest wait of a long poll.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// Whether a path is one of these, at whatever port it is asked for.
+/// Whether a path belongs to the `/v1` API.
 pub(crate) fn is_plain(path: &str) -> bool {
     path.starts_with("/v1/")
 }
 
-/// What is asked for, by its path.
+/// The resource that a request path names.
 enum Path {
     Services,
     Service(String),
@@ -71,7 +77,7 @@ enum Path {
 }
 
 impl Path {
-    /// Nothing if there is no such path.
+    /// Parses the part of a path after `/v1/services`. Returns `None` if there is no such route.
     fn of(behind: &str) -> Option<Self> {
         let part = |text: &str| {
             let text = percent_decode_str(text).decode_utf8().ok()?;
@@ -88,7 +94,7 @@ impl Path {
         })
     }
 
-    /// What can be done there.
+    /// The allowed methods.
     fn methods(&self) -> &'static str {
         match self {
             Self::Services | Self::Service(_) => "GET",
@@ -97,7 +103,7 @@ impl Path {
     }
 }
 
-/// Somebody who reads one list after the other: only the newest waits.
+/// Holds the newest list until the response takes it.
 #[derive(Default)]
 struct Reader {
     next: RefCell<Option<List>>,
@@ -138,7 +144,7 @@ impl Reader {
     }
 }
 
-/// A service that is followed until this is dropped.
+/// The subscription of one request. It ends on drop.
 struct Following {
     api: Rc<HttpApi>,
     connection: Rc<Connection>,
@@ -146,14 +152,16 @@ struct Following {
 }
 
 impl Following {
-    /// Its next version, the first at once; nothing when this node tells no more.
+    /// Waits for the next version of the list, starting with the current one. Returns `None` when
+    /// the connection has ended.
     async fn next(&self) -> Option<List> {
         let list = self.reader.next().await?;
         self.api.gateway.settle(&self.connection, list.number);
         Some(list)
     }
 
-    /// Says the list, and then what changes, as events whose ids are versions. Whoever knows a version already is told what follows it.
+    /// Streams the list and then its changes, as events whose ids are versions. The first list is
+    /// skipped if the client already has that version.
     async fn tell(self, known: &str, sink: &mut Sink) {
         let mut told = None;
         loop {
@@ -165,14 +173,15 @@ impl Following {
                     }
                     told = Some(list.json);
                 }
-                // Whoever reads comes again, to another node.
+                // The client reconnects, to another node.
                 Some(None) => return,
                 None => sink.send(Bytes::from_static(b":\n\n")).await,
             }
         }
     }
 
-    /// What is told of a list to those who know the one before: the same bytes for all of them.
+    /// Encodes the event that leads from `before` to `list`. All streams at the same version share
+    /// the bytes.
     fn event(&self, before: Option<&Bytes>, list: &List) -> Bytes {
         let of: Vec<_> = before.into_iter().chain([&list.json]).collect();
         let event = self.api.events.made(&of, || {
@@ -221,7 +230,7 @@ impl HttpApi {
         self.packed.forget();
     }
 
-    /// Answers a request for one of these paths.
+    /// Handles a request. `suffix` is its path after `/v1/services`.
     pub(super) async fn tell_plainly(
         self: &Rc<Self>,
         behind: &str,
@@ -295,7 +304,8 @@ impl HttpApi {
         names.data_info_id(name, instance_id, group)
     }
 
-    /// By what id nodes know a provider: with a key nobody else's.
+    /// The registration id of a provider. With an access key the id is scoped to that key, so other
+    /// clients cannot name it.
     fn provider_id(&self, provider: &str, who: &str) -> RegisterId {
         let id = rollcall_core::protocol::json::register_id(provider);
         let owner = (!who.is_empty()).then(|| self.gateway.keys().borrow().owner(who));
@@ -366,7 +376,7 @@ impl HttpApi {
         let reader = Rc::new(Reader::default());
         connection.reader.replace(Some(Rc::clone(&reader) as _));
         let register_id = RegisterId::new(&connection.name);
-        let request = Word::Plain {
+        let request = SessionRequest::Plain {
             declared: self.gateway.declared(&connection, &service, register_id),
             registers: true,
         };

@@ -1,6 +1,8 @@
 //! The HTTP port for clients, which the Nacos HTTP API and the `/v1` API share.
 //!
-//! It authenticates each request and routes it to one of the two. Requests for the admin API or the console are redirected to the admin port. The admin port in turn hands over its connections that request `/v1` paths.
+//! It authenticates each request and routes it to one of the two. Requests for the admin API or the
+//! console are redirected to the admin port. The admin port in turn hands over its connections that
+//! request `/v1` paths.
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -24,7 +26,7 @@ use super::gateway::{Gateway, Refused};
 use super::http::{DESCRIBED_AT, DESCRIPTION, HttpApi, SERVICES, is_plain};
 use super::nacos::{self, Nacos};
 
-/// Where browsers look for a console.
+/// Paths that redirect a browser to the console.
 const CONSOLE_PATHS: [&str; 3] = ["/", "/nacos", "/nacos/"];
 
 /// The request router of the port.
@@ -53,7 +55,7 @@ impl HttpPort {
         Ok(server)
     }
 
-    /// Says where operators are answered: there it is known who may do what.
+    /// Redirects to the admin port, which checks the permissions for admin requests.
     fn lead_to_operators(&self, request: &Request) -> Response {
         let at = SocketAddr::new(request.local.ip(), self.admin_port);
         let path = request.head.uri.path_and_query();
@@ -77,7 +79,7 @@ impl HttpPort {
 impl http::Service for HttpPort {
     type Known = ();
 
-    /// Whoever opens a page does not publish by that.
+    /// Refuses writes from browsers, so that a web page cannot publish on behalf of its visitor.
     fn admit(&self, head: &RequestHead, _: SocketAddr) -> Result<Admitted<()>, Box<Response>> {
         if head.method != Method::GET && is_of_a_browser(&head.headers) {
             self.gateway.count_refused();
@@ -91,12 +93,13 @@ impl http::Service for HttpPort {
         })
     }
 
-    /// One open port is enough for those that can be told where to speak gRPC.
+    /// Hands an HTTP/2 connection to the gRPC server, so one open port is enough for clients whose
+    /// gRPC port is configurable.
     fn take_over(&self, connection: Http2) {
         self.nacos.take_over(connection);
     }
 
-    /// Clients write parameters into the address or into the body, whatever the method.
+    /// Clients put parameters in the query or in the body, whatever the method.
     async fn answer(&self, (): (), request: Request) -> Response {
         let head = &request.head;
         let in_body = std::str::from_utf8(&request.body).unwrap_or_default();
@@ -119,7 +122,8 @@ impl http::Service for HttpPort {
     }
 }
 
-/// Those who came to the operators' port. What is not for clients is answered there.
+/// Serves the connections that the admin port handed over. It hands a connection back when a
+/// request is not for `/v1`.
 struct Guests {
     door: HttpPort,
     home: Passage,

@@ -2,10 +2,11 @@
 //!
 //! ```text
 //! gRPC call ──► gateway ──► Session ──► Answer ──► gRPC response
-//!                              └──────► Push ────► the response to a subscribe or query call, and the client's stream
+//!                              └──────► Push ────► a waiting call, and the client stream
 //! ```
 //!
-//! Clients that use HTTP hold no connection. The gateway gives each a virtual one, which ends when its heartbeats or polls stop.
+//! Clients that use HTTP hold no connection. The gateway gives each a virtual one, which ends when
+//! its heartbeats or polls stop.
 
 mod api;
 mod beats;
@@ -105,34 +106,35 @@ impl Nacos {
         Ok(())
     }
 
-    /// A client speaks gRPC where HTTP is served.
+    /// Serves gRPC on a connection that arrived on the HTTP port.
     pub(crate) fn take_over(&self, connection: Http2) {
         if let Some(server) = &mut *self.server.borrow_mut() {
             server.take_over(connection);
         }
     }
 
-    /// Takes up what clients say by gRPC. False if they say nothing.
+    /// Reads from the gRPC connections. Returns false if there was no input.
     pub(crate) fn hear_calls(&self, now: Now) -> bool {
         let mut server = self.server.borrow_mut();
         server.as_mut().is_some_and(|server| server.poll(now))
     }
 
-    /// Sends them what they are told.
+    /// Writes the pending output of the gRPC connections.
     pub(crate) fn flush(&self) {
         if let Some(server) = &mut *self.server.borrow_mut() {
             server.flush();
         }
     }
 
-    /// Adds to the counters of this core what went through their connections.
+    /// Adds the traffic of the gRPC connections to `stats`.
     pub(crate) fn tell_traffic(&self, stats: &mut Stats) {
         if let Some(server) = &*self.server.borrow() {
             server.tell_traffic(stats);
         }
     }
 
-    /// Asks a client to go to this server, `host:port`. Whoever does not understand that is cut a little later.
+    /// Asks a client to reconnect to `host:port`. A client that ignores this is disconnected
+    /// shortly afterwards.
     pub(crate) fn redirect(&self, id: ConnectId, to: &str) {
         let (Some(connection), Some((host, port))) = (self.gateway.find(id), to.rsplit_once(':'))
         else {
@@ -143,14 +145,16 @@ impl Nacos {
         connection.line.say(response::reset(host, port), None);
     }
 
-    /// These are the other nodes from here on. True if clients that hold no connection may have other homes by that.
+    /// Sets the peer nodes. Returns true if the home nodes of connectionless clients may have
+    /// changed.
     pub(crate) fn be_among(&self, neighbours: Arc<Neighbours>) -> bool {
         let table = Arc::clone(&neighbours.table);
         let former = self.neighbours.replace(Some(neighbours));
         former.is_none_or(|former| former.table.sessions() != table.sessions())
     }
 
-    /// Returns whether the gRPC server lets the core sleep. If it does, any further input wakes the core.
+    /// Returns whether the gRPC server lets the core sleep. If it does, any further input wakes the
+    /// core.
     pub(crate) fn prepare_sleep(&self, now: Now, deadline: Option<Instant>) -> bool {
         let mut server = self.server.borrow_mut();
         server
@@ -166,11 +170,12 @@ impl Nacos {
         }
     }
 
-    /// Completes the calls that wait for this list. Also sends it to the client, unless all of them were one-time queries.
+    /// Completes the calls that wait for this list. Also sends it to the client, unless all of them
+    /// were one-time queries.
     pub(crate) fn push(&self, connection: &Rc<Connection>, number: u32, push: BarePush) {
         let service = match push.key.slice {
             Slice::Instances(_) => push.body,
-            // Whoever may not subscribe is shown nothing, in its own words.
+            // A client that may not subscribe receives an empty list in the Nacos format.
             _ => service_info::encode_empty(&push.key.data_info_id, push.version).into(),
         };
         if connection.give(&push.register_ids, &service) {
@@ -184,12 +189,13 @@ impl Nacos {
         if message.is_some_and(|message| datagrams.send(&message).is_ok()) {
             self.gateway.note(connection, Heard::Sent(number));
         } else {
-            // Whoever is told by datagram asks again soon.
+            // The client polls again soon.
             self.gateway.settle(connection, number);
         }
     }
 
-    /// Checks gRPC timeouts, expires heartbeats and polls, and starts the health checks that are due.
+    /// Checks gRPC timeouts, expires heartbeats and polls, and starts the health checks that are
+    /// due.
     pub(crate) fn sweep(self: &Rc<Self>, now: Instant) {
         if let Some(server) = &mut *self.server.borrow_mut() {
             server.look(now);

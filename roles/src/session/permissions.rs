@@ -1,4 +1,4 @@
-//! Who the clients of a core are, and whether they may do what they ask.
+//! Authentication and authorization of the Bolt clients of one core.
 
 use std::cell::RefCell;
 use std::collections::HashMap;
@@ -11,27 +11,28 @@ use rollcall_core::protocol::sofa::Credentials;
 use rollcall_core::session::answer::Answer;
 use rollcall_core::session::request::Request;
 
-/// The keys of a node, as its clients of both worlds on one core are judged by them.
+/// The access keys, shared by all front ends of one core.
 pub(crate) type SharedKeys = Rc<RefCell<Keys>>;
 
-/// What is known of those that connected here.
+/// The identities of a core's Bolt connections, and the keys that authorize their requests.
 #[derive(Debug, Default)]
 pub(crate) struct Rights {
     keys: SharedKeys,
-    /// Those that came by a certificate or a key. Bounded by the connections.
+    /// The connections that authenticated with a certificate or a key. Bounded by the connections.
     known: HashMap<ConnectId, Known>,
 }
 
 #[derive(Debug)]
 struct Known {
-    /// That of the certificate or key.
+    /// The name of the certificate or key.
     name: Box<str>,
-    /// Whose its registrations are, from the first on: nobody else can take them back. None where some were there before it was known.
+    /// The owner of all the connection's registrations, so that no other client can remove them.
+    /// `None` if it had published before it authenticated.
     owner: Option<Owner>,
 }
 
 impl Rights {
-    /// Judges by these keys.
+    /// Creates a table that checks requests against `keys`.
     pub(crate) fn by(keys: SharedKeys) -> Self {
         Self {
             keys,
@@ -39,7 +40,7 @@ impl Rights {
         }
     }
 
-    /// A client has shown the certificate of this name.
+    /// Records that a client presented the certificate `name`.
     pub(crate) fn introduce(&mut self, id: ConnectId, name: &str) {
         let known = Known {
             name: name.into(),
@@ -48,14 +49,14 @@ impl Rights {
         self.known.insert(id, known);
     }
 
-    /// Nobody comes by this connection any more.
+    /// Removes a closed connection.
     pub(crate) fn forget(&mut self, id: ConnectId) {
         if !self.known.is_empty() {
             self.known.remove(&id);
         }
     }
 
-    /// As whom a client came.
+    /// The name that a connection authenticated with.
     pub(crate) fn who(&self, id: ConnectId) -> Option<&str> {
         self.known.get(&id).map(|known| &*known.name)
     }
@@ -64,8 +65,8 @@ impl Rights {
         self.known.get(&id)?.owner
     }
 
-    /// Makes of what a frame asks one that is refused if its client has no right to it. `publishes` says whether something is published by its
-    /// connection.
+    /// Marks a request as denied if its client lacks the permission, and scopes its ids to the
+    /// client's owner. `publishes` returns whether the connection already has publishers.
     pub(crate) fn judge(
         &mut self,
         id: ConnectId,
@@ -113,7 +114,7 @@ impl Rights {
         }
     }
 
-    /// Has a client told of its registrations as it calls them.
+    /// Translates the registration ids in a response back to those that the client chose.
     pub(crate) fn put_in_words_of(&self, id: ConnectId, answer: &mut Answer) {
         if let Some(owner) = self.owner(id) {
             answer.be_told_to(owner);
@@ -133,7 +134,7 @@ mod tests {
 
     const ID: &str = "6ed653d2-e57c-4947-a14d-f8d1319bf4d4";
 
-    /// The id by which nodes know what this connection registers as `ID`, and what it is told of that.
+    /// Registers `ID` on a connection. Returns the id that nodes use, and the id in the response.
     fn registered(rights: &mut Rights, id: ConnectId) -> (RegisterId, RegisterId) {
         let declared = Declared {
             data_info_id: DataInfoId::new("orders", "", ""),

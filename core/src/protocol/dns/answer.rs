@@ -1,4 +1,5 @@
-//! Answers as bytes: what is told of a name is encoded once, and copied behind the question of each who asks.
+//! Encodes DNS answers. The records of a name are encoded once, and copied after each client's
+//! question.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -13,43 +14,44 @@ use super::providers::{Host, Provider};
 use super::question::{HEAD_BYTES, Question};
 use crate::limits;
 
-/// The name of the question, as a place in each answer.
+/// A compression pointer to the name in the question.
 const ASKED: [u8; 2] = [0xC0, HEAD_BYTES as u8];
 const CLASS_IN: u16 = 1;
 const ANSWER: u8 = 0x80;
-/// It comes from whoever decides about the name.
+/// The AA flag: the answer is authoritative.
 const AUTHORITATIVE: u8 = 0x04;
-/// There is more than had room.
+/// The TC flag: the answer did not fit.
 const TRUNCATED: u8 = 0x02;
-/// Whoever asks wants others to be asked. It is repeated, and nobody is.
+/// The RD flag. It is echoed, but the server does not recurse.
 const RECURSION_DESIRED: u8 = 0x01;
-/// Longest text in one piece.
+/// The longest character string in a TXT record.
 const TEXT_BYTES_MAX: usize = 255;
 
-/// What all answers have in common.
+/// The settings that all answers share.
 #[derive(Clone, Debug)]
 pub struct Terms {
-    /// Behind every name that is answered.
+    /// The suffix of every name that the server answers for.
     pub domain: Name,
-    /// How long others may repeat an answer, in seconds.
+    /// How long resolvers may cache an answer, in seconds.
     pub ttl: u32,
-    /// Where names of the domain are asked for, as far as that is known.
+    /// The addresses of the domain's name servers, as far as they are known.
     pub servers: Vec<IpAddr>,
 }
 
-/// What is told of a name, whoever asks.
+/// The encoded records for a name, independent of the client.
 #[derive(Clone, Debug, Default)]
 pub struct Answer {
     code: u8,
     answers: u16,
     authorities: u16,
     records: Vec<u8>,
-    /// Where groups of records end that take turns at being the first: most who ask take that one. All of them are as long.
+    /// The end offsets of groups of records that rotate, because most clients use the first record.
+    /// These records all have the same length.
     turns: Vec<usize>,
 }
 
 impl Answer {
-    /// Nothing but a word on why.
+    /// An error response without records.
     pub fn refused(code: ResponseCode) -> Self {
         Self {
             code: code.low(),
@@ -57,14 +59,14 @@ impl Answer {
         }
     }
 
-    /// There is no such name.
+    /// NXDOMAIN: the name does not exist.
     pub fn no_name(terms: &Terms) -> Self {
         let mut none = Self::nothing(terms);
         none.code = ResponseCode::NXDomain.low();
         none
     }
 
-    /// There is, and nothing of this type.
+    /// NODATA: the name exists but has no records of this type.
     pub fn nothing(terms: &Terms) -> Self {
         let mut none = Self::default();
         none.soa(terms, &wire(&terms.domain));
@@ -72,7 +74,7 @@ impl Answer {
         none
     }
 
-    /// What is told of the domain itself.
+    /// The answer for the domain itself.
     pub fn of_domain(kind: RecordType, terms: &Terms) -> Self {
         let mut answer = Self::default();
         match kind {
@@ -89,13 +91,13 @@ impl Answer {
         answer
     }
 
-    /// What is told of a host that is called by its address.
+    /// The answer for a host name that encodes an address.
     pub fn of_address(kind: RecordType, address: IpAddr, terms: &Terms) -> Self {
         let host = Provider::at(address);
         Self::of_providers(kind, [&[&host], &[]], terms)
     }
 
-    /// What is told of a service: those providers first that are near whoever asks.
+    /// The answer for a service. Providers in the client's zone come first.
     pub fn of_providers(kind: RecordType, by_distance: [&[&Provider]; 2], terms: &Terms) -> Self {
         let mut answer = Self::default();
         match kind {
@@ -116,7 +118,7 @@ impl Answer {
         }
     }
 
-    /// One type for all of which no service has anything.
+    /// Maps all record types that services do not have to one type, so they share a cache entry.
     pub fn kind_of(kind: RecordType) -> RecordType {
         match kind {
             RecordType::A
@@ -173,7 +175,7 @@ impl Answer {
         }
     }
 
-    /// RFC 8482: who asks for everything would get more than it can want.
+    /// The minimal answer to an ANY question (RFC 8482).
     fn any(&mut self, terms: &Terms) {
         let why = HINFO::new("RFC8482".to_owned(), String::new());
         self.put(&ASKED, terms.ttl, &RData::HINFO(why));
@@ -187,11 +189,11 @@ impl Answer {
         self.put(owner, *ttl, &RData::SOA(soa));
     }
 
-    /// One more record, unless no message has room for it.
+    /// Appends a record, unless the answer would exceed the largest message.
     fn put(&mut self, owner: &[u8], ttl: u32, data: &RData) {
         let mut encoded = Vec::new();
         let mut encoder = BinEncoder::new(&mut encoded);
-        // It does not know where in the answer this will be.
+        // The record's offset in the message is unknown, so names cannot be compressed.
         encoder.set_name_encoding(NameEncoding::Uncompressed);
         let length = data
             .emit(&mut encoder)
@@ -211,8 +213,9 @@ impl Answer {
         self.answers += 1;
     }
 
-    /// Appends the answer to this question. What does not fit in `room` is left out, and whoever asks is told to come by TCP. Each `turn` another
-    /// record is the first. True if all of it had room.
+    /// Appends the response to `question`, with its records rotated by `rotation`. If it exceeds
+    /// `size_limit`, the records are omitted and the TC flag tells the client to use TCP. Returns
+    /// true if it fit.
     pub fn write(
         &self,
         question: &Question<'_>,
@@ -271,7 +274,7 @@ impl Answer {
     }
 }
 
-/// Appends what whoever asked something else than a question is told.
+/// Appends the error response to a message that is not a valid question.
 pub fn write_fault(asked: &[u8], code: ResponseCode, out: &mut Vec<u8>) {
     let is_extended = code.high() > 0;
     let counts = [0, 0, 0, u16::from(is_extended)];
@@ -282,13 +285,13 @@ pub fn write_fault(asked: &[u8], code: ResponseCode, out: &mut Vec<u8>) {
 }
 
 fn head(asked: &[u8], flags: u8, code: u8, counts: [u16; 4], out: &mut Vec<u8>) {
-    // The kind of question is repeated, too.
+    // The opcode is echoed too.
     let repeated = asked[2] & (0x78 | RECURSION_DESIRED);
     out.extend([asked[0], asked[1], ANSWER | flags | repeated, code]);
     out.extend(counts.into_iter().flat_map(u16::to_be_bytes));
 }
 
-/// That this side speaks the extensions, and how long a datagram it takes.
+/// The EDNS OPT record, which advertises the largest datagram that the server accepts.
 fn extension(code_high: u8) -> [u8; 11] {
     let [high, low] = limits::DNS_QUESTION_BYTES_MAX.to_be_bytes();
     [0, 0, 41, high, low, code_high, 0, 0, 0, 0, 0]

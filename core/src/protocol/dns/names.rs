@@ -1,8 +1,9 @@
-//! What services are called in DNS, to and fro.
+//! Converts between services and DNS names.
 //!
-//! A label has letters, digits, `-` and `_` as they are; any other byte is `--` and two hexadecimal digits, and so are a hyphen before another one and
-//! an underscore that begins a label of a service. The dots of a service part its labels. Behind them its group and its instance id are a label each,
-//! which an underscore begins.
+//! Letters, digits, `-` and `_` appear unchanged in a label. Any other byte is escaped as `--` and
+//! two hexadecimal digits, as are a hyphen before another hyphen and an underscore at the start of
+//! a service's label. The dots of a service separate its labels. The group and the instance id
+//! follow as one label each, with a leading underscore.
 
 use std::fmt::Write;
 use std::net::{IpAddr, Ipv6Addr};
@@ -12,32 +13,33 @@ use sha2::{Digest, Sha256};
 
 use crate::model::names::{DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId};
 
-/// Longest label, and longest name, in bytes.
+/// The longest label, in bytes.
 const LABEL_BYTES_MAX: usize = 63;
-/// What begins the labels of a group and of an instance id.
+/// The first byte of the labels of a group and an instance id.
 const MARK: u8 = b'_';
-/// What ends the label of an address. No text is written so.
+/// The suffix of a label that encodes an address. Escaping never produces it.
 const OF_ADDRESS: &[u8] = b"--ip";
-/// The same for what stands for a service that has no name of its own.
+/// The suffix of a label that holds the hash of a service without a valid DNS name.
 pub(super) const OF_HASH: &str = "--hash";
 
-/// What a name stands for.
+/// What a DNS name refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Meaning {
-    /// All names here.
+    /// The domain itself.
     Domain,
-    /// The service that is called so, be it there or not. One that is not there may be [another](super::Sought).
+    /// The service with exactly this name, which may not exist. In that case a search may find
+    /// another.
     Service(DataInfoId),
-    /// A host, by its address.
+    /// A host, named by its address.
     Address(IpAddr),
-    /// All services of a group, which are told one by one.
+    /// A group or an instance id without a service. It has no records.
     Group,
-    /// Nothing that there could be.
+    /// A name that cannot exist.
     Nothing,
 }
 
 impl Meaning {
-    /// What this name means within the domain. None for names of others.
+    /// Interprets a name. Returns `None` if it is outside `domain`.
     pub fn of(name: &Name, domain: &Name) -> Option<Self> {
         if !domain.zone_of(name) {
             return None;
@@ -71,7 +73,7 @@ fn service_of(mut labels: &[&[u8]]) -> Option<DataInfoId> {
     Some(DataInfoId::new(&service?.join("."), &instance_id, &group))
 }
 
-/// The text that a label is written for.
+/// Unescapes a label.
 fn read(label: &[u8]) -> Option<String> {
     let mut text = Vec::with_capacity(label.len());
     let mut rest = label;
@@ -95,7 +97,7 @@ fn digit(byte: u8) -> Option<u8> {
     u8::try_from(digit).ok()
 }
 
-/// The name of a service. Whoever asks for it finds this service and no other.
+/// The DNS name that resolves to this service and no other.
 pub fn spell(service: &DataInfoId, domain: &Name) -> Name {
     let mut labels = labels_of(service.data_id());
     let (instance_id, group) = (service.instance_id(), service.group());
@@ -114,11 +116,11 @@ pub fn spell(service: &DataInfoId, domain: &Name) -> Name {
     })
 }
 
-/// The name of a host at this address.
+/// The host name that encodes an address.
 pub fn spell_address(address: IpAddr, domain: &Name) -> Name {
     let text = match address {
         IpAddr::V4(address) => address.to_string().replace('.', "-"),
-        // No host is called by a name that a hyphen begins.
+        // A host name may not start with a hyphen.
         IpAddr::V6(address) => {
             let text = address.to_string().replace(':', "-");
             let before = if text.starts_with('-') { "0" } else { "" };
@@ -128,7 +130,7 @@ pub fn spell_address(address: IpAddr, domain: &Name) -> Name {
     within(&[text + "--ip"], domain).expect("a domain has room for one label")
 }
 
-/// By what a service is found that no name has room for.
+/// The hash that names a service without a valid DNS name.
 pub fn hash(service: &DataInfoId) -> String {
     let digest = Sha256::digest(service.to_string());
     digest[..16].iter().fold(String::new(), |mut text, byte| {
@@ -137,7 +139,7 @@ pub fn hash(service: &DataInfoId) -> String {
     })
 }
 
-/// Whether there is room for all labels of a service before this domain.
+/// Whether `domain` leaves room for a label of the maximum length.
 pub fn is_domain(domain: &Name) -> bool {
     !domain.is_root() && domain.len() + LABEL_BYTES_MAX < 255
 }
@@ -148,7 +150,7 @@ fn within(labels: &[String], domain: &Name) -> Option<Name> {
     name.append_domain(domain).ok()
 }
 
-/// A dot with a text on both sides parts two labels.
+/// Splits a data id into escaped labels, at each dot that has text on both sides.
 fn labels_of(data_id: &str) -> Vec<String> {
     let mut labels: Vec<String> = Vec::new();
     let mut begun = 0;

@@ -1,4 +1,4 @@
-//! Who provides a service, as DNS can tell it: read from the JSON that is made once for all who are no client of a registry.
+//! The providers of a service in the form that DNS answers need, decoded from the shared JSON list.
 
 use std::net::IpAddr;
 
@@ -7,34 +7,35 @@ use hickory_proto::rr::Name;
 use crate::protocol::json;
 use crate::protocol::nacos::Instance;
 
-/// So much of a provider's weight is 1 to whoever reads SRV.
+/// The SRV weight of a provider with weight 1.
 const WEIGHTS_EACH: f64 = 10.0;
 
-/// All of a service.
+/// The providers of one service.
 #[derive(Debug, Default)]
 pub struct Providers(Vec<Provider>);
 
-/// One of them.
+/// One provider.
 #[derive(Debug)]
 pub struct Provider {
-    /// Where it is. None if its text names no host and port.
+    /// The host, or `None` if the published value has no host and port.
     pub(super) host: Option<Host>,
     pub(super) port: u16,
     pub(super) weight: u16,
     zone: Box<str>,
-    /// What its consumers are told.
+    /// The published value, for TXT records.
     pub(super) text: Box<str>,
 }
 
 #[derive(Debug)]
 pub(super) enum Host {
     At(IpAddr),
-    /// A name of somebody else's.
+    /// A host name in another domain.
     Called(Name),
 }
 
 impl Providers {
-    /// The providers in a push body ([`crate::protocol::json`]) that accept calls. `None` if the body is not a list.
+    /// The providers in a push body ([`crate::protocol::json`]) that accept calls. `None` if the
+    /// body is not a list.
     pub fn read(json: &[u8]) -> Option<Self> {
         let list = json::List::decode(json)?;
         Some(Self(
@@ -42,7 +43,7 @@ impl Providers {
         ))
     }
 
-    /// Those of this zone, and the others.
+    /// Splits the providers into those in `zone` and the others.
     pub fn by_distance(&self, zone: Option<&str>) -> [Vec<&Provider>; 2] {
         let Some(zone) = zone else {
             return [self.0.iter().collect(), Vec::new()];
@@ -53,7 +54,7 @@ impl Providers {
 }
 
 impl Provider {
-    /// Nothing of whoever takes no calls at the time.
+    /// Returns `None` for a provider that is unhealthy, disabled or has weight 0.
     fn of(told: &json::Provider<'_>) -> Option<Self> {
         let text = &*told.value;
         let instance = Instance::parse(text);
@@ -73,7 +74,7 @@ impl Provider {
         })
     }
 
-    /// Somebody of whom nothing is known but that.
+    /// A provider that consists only of an address.
     pub(super) fn at(address: IpAddr) -> Self {
         Self {
             host: Some(Host::At(address)),

@@ -1,39 +1,39 @@
-//! A question as it came, or how to answer what is none.
+//! Parses DNS questions, and decides how to respond to invalid ones.
 
 use hickory_proto::op::{Message, OpCode, ResponseCode};
 use hickory_proto::rr::{DNSClass, Name, RecordType};
 
-/// Bytes before the question.
+/// The length of the message header.
 pub(super) const HEAD_BYTES: usize = 12;
-/// What whoever says nothing else has room for.
+/// The UDP size limit for clients without EDNS.
 const ROOM_BYTES: u16 = 512;
 
-/// One question.
+/// A parsed question.
 #[derive(Clone, Debug)]
 pub struct Question<'a> {
-    /// What is asked about.
+    /// The queried name.
     pub name: Name,
-    /// What of it.
+    /// The queried record type.
     pub kind: RecordType,
-    /// How many bytes may answer it in a datagram.
+    /// The largest UDP response that the client accepts.
     pub room: usize,
-    /// Whoever asks speaks the extensions, and is answered with them.
+    /// The client uses EDNS, so the response must too.
     pub(super) is_extended: bool,
-    /// Head and question as they came. An answer repeats them, in the case in which they are written.
+    /// The header and the question as received. The response repeats them, preserving case.
     pub(super) asked: &'a [u8],
 }
 
-/// Why something is no question that can be looked up.
+/// How to treat a message that is not a valid question.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// Nobody is told: two that answer each other's answers never stop.
+    /// Send nothing. Two servers that respond to each other's responses would loop forever.
     Silence,
-    /// Whoever asks is told this.
+    /// Respond with this error code.
     Told(ResponseCode),
 }
 
 impl<'a> Question<'a> {
-    /// Reads what came.
+    /// Parses a message.
     pub fn read(bytes: &'a [u8]) -> Result<Self, Fault> {
         let is_answer = |flags: &u8| flags & 0x80 != 0;
         if bytes.len() < HEAD_BYTES || bytes.get(2).is_none_or(is_answer) {
@@ -67,7 +67,8 @@ impl<'a> Question<'a> {
     }
 }
 
-/// Where its type and class end. A name that goes on elsewhere is none: there is nothing before it.
+/// The offset after the question's type and class. A compression pointer is invalid here, because
+/// no name precedes it.
 fn end_of_question(bytes: &[u8]) -> Option<usize> {
     let mut at = HEAD_BYTES;
     loop {

@@ -1,4 +1,6 @@
-//! How often an address is answered in full. What is sent to an address that somebody else has written on a question is no longer than the question.
+//! Limits the rate of full answers per address, against amplification attacks.
+//!
+//! Beyond the limit, a response to a spoofed address is no longer than the question.
 
 use std::net::IpAddr;
 
@@ -8,12 +10,13 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::support::tables::Seed;
 
-/// The answers of this second, by address.
+/// Counts the answers in the current second, by address.
 #[derive(Debug)]
 pub struct Rates {
     per_second: u32,
     hasher: RandomState,
-    /// Addresses that fall together share what one may have; nobody can choose with whom.
+    /// Addresses that hash to one bucket share its limit. The hash is seeded, so a client cannot
+    /// choose a bucket.
     counted: Box<[Counted]>,
 }
 
@@ -24,7 +27,7 @@ struct Counted {
 }
 
 impl Rates {
-    /// So many answers for each address; 0 is no limit.
+    /// Allows `per_second` answers for each address; 0 means no limit.
     pub fn new(seed: Seed, per_second: u32) -> Self {
         Self {
             per_second,
@@ -33,12 +36,13 @@ impl Rates {
         }
     }
 
-    /// Counts one more for whoever asks from there; false if it had its share. An address of this host is nobody else's.
+    /// Counts an answer, and returns false if the address is over its limit. Loopback addresses are
+    /// exempt, because remote hosts cannot spoof them.
     pub fn allow(&mut self, now: Instant, from: IpAddr) -> bool {
         if self.per_second == 0 || from.is_loopback() {
             return true;
         }
-        // Whoever has an address of IPv6 has as many as there are in its network.
+        // An IPv6 host can use any address of its /64 network.
         let network = match from {
             IpAddr::V4(address) => u128::from(u32::from(address)),
             IpAddr::V6(address) => u128::from(address) >> 64 | 1 << 127,

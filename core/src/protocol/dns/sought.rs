@@ -1,4 +1,5 @@
-//! Names that no service is called exactly: it may be written in another case, or be known by its hash. Whoever has services looks through all of them.
+//! The search for names that match no service exactly, because they differ in case or hold a hash.
+//! Each node scans all of its services.
 
 use std::cell::LazyCell;
 
@@ -7,26 +8,27 @@ use serde::{Deserialize, Serialize};
 use super::names::{OF_HASH, hash};
 use crate::model::names::DataInfoId;
 
-/// What a name may mean.
+/// A name to search for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Sought {
-    /// A service that is called so in letters of any case.
+    /// A service with this name, ignoring case.
     Letters(DataInfoId),
-    /// The one with this hash.
+    /// The service with this hash.
     Hash(Box<str>),
 }
 
-/// What there is of it.
+/// The result of a search.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Found {
-    /// The service; the same one for all who ask, if there are several.
+    /// The matching service. If several match, the smallest wins, so that all clients get the same
+    /// one.
     pub service: Option<DataInfoId>,
-    /// There are services whose names end with this one: it is a name, too, and nothing is told of it.
+    /// The name is a suffix of other services' names. It therefore exists, but has no records.
     pub ends_others: bool,
 }
 
 impl Sought {
-    /// What may be meant by the name of a service that is not there.
+    /// The search for a service that does not exist under its exact name.
     pub fn of(service: &DataInfoId) -> Self {
         match service.data_id().strip_suffix(OF_HASH) {
             Some(hash) => Self::Hash(hash.to_ascii_lowercase().into()),
@@ -35,7 +37,7 @@ impl Sought {
     }
 }
 
-/// Looks whether this service is one of those that are sought.
+/// Compares one service with all searched names, and updates their results.
 pub fn look(found: &mut [Found], sought: &[Sought], service: &DataInfoId) {
     let hash = LazyCell::new(|| hash(service));
     for (found, sought) in found.iter_mut().zip(sought) {
@@ -48,7 +50,7 @@ pub fn look(found: &mut [Found], sought: &[Sought], service: &DataInfoId) {
 }
 
 impl Found {
-    /// Adds what others have found.
+    /// Merges the result from another core or node.
     pub fn add(&mut self, other: &Self) {
         self.ends_others |= other.ends_others;
         other.service.iter().for_each(|service| self.take(service));

@@ -1,4 +1,4 @@
-//! Which zone whoever asks is in, by its address.
+//! Maps the address of a DNS client to its zone.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -7,12 +7,12 @@ use ipnet::IpNet;
 
 use crate::model::names::Name;
 
-/// Networks and their zones, the smallest first.
+/// Networks and their zones, the most specific first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Zones(Vec<(IpNet, Name)>);
 
 impl Zones {
-    /// Of texts such as `10.1.0.0/16=east`. None if one is no such text.
+    /// Parses entries such as `10.1.0.0/16=east`. Returns `None` if one is invalid.
     pub fn read<'a>(texts: impl Iterator<Item = &'a str>) -> Option<Self> {
         let zones = texts.map(|text| {
             let (network, zone) = text.split_once('=')?;
@@ -25,14 +25,14 @@ impl Zones {
         Some(Self(zones))
     }
 
-    /// That of this address, if one is said of it.
+    /// The zone of an address, if a network contains it.
     pub fn of(&self, address: IpAddr) -> Option<&Name> {
         let mut zones = self.0.iter();
         let own = zones.find(|(network, _)| network.contains(&address));
         own.map(|(_, zone)| zone)
     }
 
-    /// The texts again.
+    /// The entries in their text form.
     pub fn texts(&self) -> impl Iterator<Item = impl fmt::Display> {
         let zones = self.0.iter();
         zones.map(|(network, zone)| format!("{network}={zone}"))

@@ -1,18 +1,18 @@
-//! The frames of HTTP/2 (RFC 9113, section 4): what is behind nine bytes of head.
+//! HTTP/2 frames (RFC 9113, section 4): a nine-byte header and a payload.
 //!
 //! ```text
-//! length (3) · kind (1) · flags (1) · number of the call, or 0 for the connection (4) · payload
+//! length (3) · type (1) · flags (1) · stream id, or 0 for the connection (4) · payload
 //! ```
 
 use crate::protocol::bolt::Measured;
 
 use super::FRAME_BYTES_MAX;
 
-/// What a client says before all frames.
+/// The connection preface, which a client sends before any frame.
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const HEAD_BYTES: usize = 9;
 
-/// Flags; what they mean depends on the kind.
+/// Frame flags. Their meaning depends on the frame type.
 pub(super) const ACK: u8 = 1;
 pub(super) const END: u8 = 1;
 pub(super) const WHOLE_HEAD: u8 = 4;
@@ -20,35 +20,35 @@ const PADDED: u8 = 8;
 const HAS_PRIORITY: u8 = 0x20;
 const PRIORITY_BYTES: usize = 5;
 
-/// Why a call ends early, by number.
+/// The error codes for RST_STREAM.
 pub(super) const REFUSED: u32 = 7;
 pub(super) const CANCEL: u32 = 8;
 
-/// Why a connection is over.
+/// An error that ends the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
-    /// It is no HTTP/2.
+    /// The client does not speak HTTP/2.
     #[error("invalid HTTP/2 connection preface")]
     Other,
-    /// Something comes where it may not.
+    /// A frame is not allowed at this point.
     #[error("unexpected HTTP/2 frame")]
     Protocol,
-    /// More was sent than was allowed, or allowed than there may be.
+    /// A window update is zero, or a window exceeds its maximum.
     #[error("HTTP/2 flow control violation")]
     Window,
-    /// A frame has another length than it may have.
+    /// A frame has an invalid length.
     #[error("invalid HTTP/2 frame size")]
     TooLong,
-    /// A head cannot be read.
+    /// A header block cannot be decoded.
     #[error("invalid HTTP/2 header block")]
     Heads,
-    /// A client wants too much kept.
+    /// A header block exceeds the limit.
     #[error("HTTP/2 header block too large")]
     TooMuch,
 }
 
 impl Fault {
-    /// As the client is told (RFC 9113, section 7).
+    /// The HTTP/2 error code (RFC 9113, section 7).
     pub(super) fn number(self) -> u32 {
         match self {
             Self::Other | Self::Protocol => 1,
@@ -74,7 +74,7 @@ pub(super) enum Kind {
     Other,
 }
 
-/// By their numbers. Priorities are of no interest.
+/// The frame types by number. PRIORITY frames are ignored.
 const KINDS: [Kind; 10] = [
     Kind::Data,
     Kind::Headers,
@@ -100,7 +100,7 @@ impl Kind {
     }
 }
 
-/// How long the frame at the head of some bytes is, or what a client says before all frames.
+/// Measures the frame or the connection preface at the start of `bytes`.
 pub fn measure(bytes: &[u8]) -> Result<Measured, Fault> {
     if bytes.first() == PREFACE.first() {
         let len = bytes.len().min(PREFACE.len());
@@ -138,7 +138,7 @@ pub(super) struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
-    /// A whole one; nothing if that is what a client says before all frames.
+    /// Parses a complete frame. Returns `None` for the connection preface.
     pub(super) fn of(bytes: &'a [u8]) -> Option<Self> {
         let (&[_, _, _, kind, flags, stream @ ..], payload) =
             bytes.split_first_chunk::<HEAD_BYTES>()?;
@@ -157,7 +157,7 @@ impl<'a> Frame<'a> {
         self.flags & ACK != 0
     }
 
-    /// Whether the client says nothing more on this call.
+    /// Whether the END_STREAM flag is set.
     pub(super) fn ends(&self) -> bool {
         self.flags & END != 0
     }
@@ -166,7 +166,7 @@ impl<'a> Frame<'a> {
         self.flags & WHOLE_HEAD != 0
     }
 
-    /// Its payload without what only makes it longer.
+    /// The payload without padding.
     pub(super) fn data(&self) -> Result<&'a [u8], Fault> {
         if self.flags & PADDED == 0 {
             return Ok(self.payload);
@@ -176,7 +176,7 @@ impl<'a> Frame<'a> {
         Ok(&rest[..len.ok_or(Fault::Protocol)?])
     }
 
-    /// The part of a head that is in it.
+    /// The header block fragment.
     pub(super) fn block(&self) -> Result<&'a [u8], Fault> {
         let data = self.data()?;
         match self.flags & HAS_PRIORITY {
@@ -186,7 +186,7 @@ impl<'a> Frame<'a> {
     }
 }
 
-/// Appends the head of a frame of so many bytes.
+/// Appends the header of a frame with `len` bytes of payload.
 pub(super) fn head(kind: Kind, flags: u8, stream: u32, len: usize, out: &mut Vec<u8>) {
     let [_, l0, l1, l2] = (len as u32).to_be_bytes();
     out.extend_from_slice(&[l0, l1, l2, kind.number(), flags]);
@@ -199,12 +199,12 @@ pub(super) fn write(kind: Kind, flags: u8, stream: u32, payload: &[u8], out: &mu
     out.extend_from_slice(payload);
 }
 
-/// Lets so many bytes more come.
+/// Appends a WINDOW_UPDATE frame.
 pub(super) fn window(stream: u32, bytes: u32, out: &mut Vec<u8>) {
     write(Kind::Window, 0, stream, &bytes.to_be_bytes(), out);
 }
 
-/// Ends a call before it is answered.
+/// Appends an RST_STREAM frame.
 pub(super) fn reset(call: u32, why: u32, out: &mut Vec<u8>) {
     write(Kind::Reset, 0, call, &why.to_be_bytes(), out);
 }

@@ -1,7 +1,8 @@
-//! Where a call goes: the one thing that is read of its head (HPACK, RFC 7541).
+//! A minimal HPACK decoder (RFC 7541) that extracts only the `:path` of a call.
 //!
-//! A client names what it said before by a number. So it is kept how long each field is that it wants remembered, as that decides when it is
-//! forgotten, and of paths which they are; all else is passed over unread.
+//! Clients refer to earlier fields by index. The dynamic table therefore stores each field's size,
+//! which determines eviction, and the target of each path. Everything else is skipped without
+//! decoding.
 
 use std::collections::VecDeque;
 
@@ -9,21 +10,21 @@ use httlib_huffman::{DecoderSpeed, decode};
 
 use super::Fault;
 
-/// What a remembered field counts beyond its two texts, and what all of them may come to.
+/// The overhead of a table entry beyond its name and value, and the size limit of the table.
 const FIELD_BYTES: usize = 32;
 const TABLE_BYTES: usize = 4_096;
 const PATH: &[u8] = b":path";
-/// Numbers of heads are smaller: a longer one is an attempt at something.
+/// The limit for HPACK integers. No valid header needs a longer one.
 const NUMBER_BITS_MAX: u32 = 28;
 
-/// What a client calls.
+/// The gRPC method that a path names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Target {
-    /// A question, and its answer.
+    /// The unary method.
     Call,
-    /// What both sides say by themselves.
+    /// The bidirectional stream.
     Stream,
-    /// Nothing that is there.
+    /// An unknown method.
     Other,
 }
 
@@ -37,7 +38,7 @@ impl Target {
     }
 }
 
-/// The fields that a client wants remembered, the newest first.
+/// The dynamic table of one connection, newest entry first.
 #[derive(Debug)]
 pub(super) struct Heads {
     fields: VecDeque<Field>,
@@ -45,12 +46,12 @@ pub(super) struct Heads {
     bytes_max: usize,
 }
 
-/// Of a name and its value, what is of use.
+/// The parts of a header field that the decoder needs.
 #[derive(Clone, Copy, Debug)]
 struct Field {
     name: Name,
     value_len: usize,
-    /// Of a path.
+    /// The method, if the field is a `:path`.
     target: Target,
 }
 
@@ -71,7 +72,7 @@ impl Default for Heads {
 }
 
 impl Heads {
-    /// Where the call of this head goes.
+    /// Decodes a header block and returns the method that it calls.
     pub(super) fn read(&mut self, mut block: &[u8]) -> Result<Target, Fault> {
         let mut target = Target::Other;
         while let Some(&first) = block.first() {
@@ -100,12 +101,12 @@ impl Heads {
         Ok(target)
     }
 
-    /// A field whose value is written out, and perhaps its name.
+    /// Decodes a field with a literal value and an indexed or literal name.
     fn literal(&self, prefix: u32, is_remembered: bool, block: &mut &[u8]) -> Result<Field, Fault> {
         let name = match number(prefix, block)? {
             0 => {
                 let text = Text::take(block)?;
-                // What is not remembered and longer than what is looked for is passed over.
+                // A name that is not indexed and is longer than `:path` need not be decoded.
                 let is_short = text.bytes.len() <= PATH.len();
                 if is_remembered || is_short {
                     text.with(|name| Name {
@@ -152,7 +153,7 @@ impl Heads {
 
     fn remember(&mut self, field: Field) {
         self.bytes += field.bytes();
-        // Bounded by `forget`: each counts some bytes.
+        // Bounded by `evict`: every entry has a nonzero size.
         self.fields.push_front(field);
         self.forget();
     }
@@ -172,7 +173,7 @@ impl Field {
     }
 }
 
-/// A text as it is written, perhaps in Huffman's code.
+/// A string literal, which may be Huffman-coded.
 struct Text<'a> {
     bytes: &'a [u8],
     is_coded: bool,
@@ -197,7 +198,8 @@ impl<'a> Text<'a> {
     }
 }
 
-/// A number that begins in the last bits of a byte, and goes on in the next ones if it is large.
+/// Decodes an integer that starts in the low `prefix` bits of a byte and may continue in further
+/// bytes.
 fn number(prefix: u32, block: &mut &[u8]) -> Result<usize, Fault> {
     let (&first, rest) = block.split_first().ok_or(Fault::Heads)?;
     *block = rest;
@@ -219,7 +221,7 @@ fn number(prefix: u32, block: &mut &[u8]) -> Result<usize, Fault> {
     Err(Fault::Heads)
 }
 
-/// What every client may name without having said it (RFC 7541, appendix A).
+/// The static table (RFC 7541, appendix A).
 const KNOWN: [(&str, &str); 61] = [
     (":authority", ""),
     (":method", "GET"),
@@ -288,7 +290,7 @@ const KNOWN: [(&str, &str); 61] = [
 mod tests {
     use super::*;
 
-    /// A text behind its length.
+    /// A string literal with its length prefix.
     fn text(text: &[u8]) -> Vec<u8> {
         [&[text.len() as u8], text].concat()
     }
@@ -321,11 +323,11 @@ mod tests {
         assert_eq!(heads.read(&stream), Ok(Target::Stream));
         assert_eq!(heads.read(&[0x80 | 62]), Ok(Target::Stream));
 
-        // Another one in front of it moves it on.
+        // A newer entry shifts its index.
         let other = [&[0x40][..], &text(b"a"), &text(b"b")].concat();
         assert_eq!(heads.read(&other), Ok(Target::Other));
         assert_eq!(heads.read(&[0x80 | 63]), Ok(Target::Stream));
-        // A table of 34 bytes has room for the newest alone.
+        // A table of 34 bytes holds only the newest entry.
         assert_eq!(heads.read(&[0x3f, 34 - 31]), Ok(Target::Other));
         assert_eq!(heads.read(&[0x80 | 62]), Ok(Target::Other));
         assert_eq!(heads.read(&[0x80 | 63]), Err(Fault::Heads));
@@ -338,9 +340,9 @@ mod tests {
             &[0x44],
             &[0x44, 5, b'a'],
             &[0x7f, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f],
-            // A larger table than was offered.
+            // A table size above the advertised limit.
             &[0x3f, 0xe1, 0xff, 0x03],
-            // Huffman's end in a text.
+            // The Huffman end-of-string symbol within a string.
             &[0x44, 0x84, 0xff, 0xff, 0xff, 0xff],
         ] {
             assert_eq!(Heads::default().read(wrong), Err(Fault::Heads), "{wrong:?}");

@@ -1,4 +1,5 @@
-//! Messages in the data of a call: each has its length in front, which is checked before memory is taken.
+//! Length-prefixed gRPC messages in the DATA frames of a call. The length is checked before memory
+//! is allocated.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -9,15 +10,16 @@ use crate::protocol::nacos::Message;
 
 use super::{MESSAGE_HEAD_BYTES, Out, Status};
 
-/// A message, and what is behind it.
+/// A message and the bytes after it.
 type Split<'a> = (&'a [u8], &'a [u8]);
 
-/// Bytes of messages that clients have begun.
+/// Accounts for the memory of partially received messages.
 #[derive(Debug)]
 pub(super) struct Partial {
-    /// On this connection.
+    /// The bytes on this connection.
     here: Cell<usize>,
-    /// On all of the core, but for the first of each connection: nobody can keep these from others.
+    /// The bytes on all connections of the core, less a free allowance for each. Other clients
+    /// cannot use up that allowance.
     all: Rc<Cell<usize>>,
 }
 
@@ -27,7 +29,8 @@ impl Partial {
         Rc::new(Self { here, all })
     }
 
-    /// So many bytes take the place of others. False if that is more than there may be.
+    /// Replaces `previous` accounted bytes with `bytes`. Returns false if that grows beyond the
+    /// limit.
     fn replace(&self, former: usize, bytes: usize) -> bool {
         let here = self.here.get() - former + bytes;
         let counted = |bytes: usize| bytes.saturating_sub(limits::GRPC_ANSWER_BYTES_MAX);
@@ -38,15 +41,15 @@ impl Partial {
     }
 }
 
-/// What comes on a call.
+/// Reassembles the messages of one call.
 #[derive(Debug)]
 pub(super) struct Coming {
-    /// The longest message that may come.
+    /// The largest allowed message.
     bytes_max: usize,
-    /// A message that is begun.
+    /// The start of an incomplete message.
     begun: Vec<u8>,
     partial: Rc<Partial>,
-    /// What is counted there of this call.
+    /// This call's share of the accounted bytes.
     counted: usize,
 }
 
@@ -60,10 +63,10 @@ impl Coming {
         }
     }
 
-    /// Takes data, and tells each message that is whole by that.
+    /// Consumes data, and passes each completed message to `emit`.
     pub(super) fn take(&mut self, data: &[u8], mut tell: impl FnMut(&[u8])) -> Result<(), Status> {
         let mut begun = std::mem::take(&mut self.begun);
-        // Most come whole, and are told from where they are.
+        // Most messages arrive whole and are passed on without a copy.
         let mut rest = data;
         if !begun.is_empty() {
             begun.extend_from_slice(data);
@@ -73,7 +76,7 @@ impl Coming {
             tell(message);
             rest = behind;
         }
-        // The memory of a message that is told goes with it.
+        // The buffer of a completed message is freed.
         self.begun = if rest.len() == begun.len() {
             begun
         } else {
@@ -107,7 +110,7 @@ impl Drop for Coming {
     }
 }
 
-/// Appends a part of a message, whose length stands in front of it.
+/// Appends the range `part` of a message, counted from the start of its length prefix.
 pub(super) fn write(message: &Message, part: Range<usize>, out: &mut impl Out) {
     let Message { own, shared } = message;
     let [l0, l1, l2, l3] = (message.len() as u32).to_be_bytes();

@@ -1,14 +1,14 @@
-//! A client of the other side's, made of frames.
+//! Tests of the gRPC server state, driven by a client that sends raw frames.
 
 use super::*;
 
 const NOW: Instant = Instant(1);
 const MESSAGE: &[u8] = b"what is it";
 
-/// A frame: its kind, flags, call and payload.
+/// A frame: its type, flags, stream id and payload.
 type Said<'a> = (Kind, u8, u32, &'a [u8]);
 
-/// What came back, in order.
+/// A frame that the server sent.
 #[derive(Debug, PartialEq, Eq)]
 enum Came {
     Head(u32),
@@ -21,9 +21,9 @@ enum Came {
 
 struct Client {
     server: Conversation,
-    /// What clients of its core have begun.
+    /// The bytes of partial messages on the client's core.
     begun: Rc<Cell<usize>>,
-    /// What it heard.
+    /// The events that the server emitted.
     heard: Vec<String>,
     out: Sent,
 }
@@ -54,7 +54,7 @@ impl Out for Sent {
 }
 
 impl Client {
-    /// One whose stream is open.
+    /// A client whose bidirectional stream is open.
     fn new() -> Self {
         let mut client = Self::silent();
         client.send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
@@ -151,7 +151,7 @@ fn message(text: &[u8]) -> Vec<u8> {
     [&[0], &len[..], text].concat()
 }
 
-/// An answer of so many bytes, most of them shared.
+/// A response of `len` bytes, most of them shared.
 fn answer(len: usize) -> Message {
     Message {
         own: Bytes::from_static(b"own"),
@@ -188,7 +188,7 @@ fn a_question_is_answered_and_what_is_said_on_the_stream_is_heard_message_by_mes
 fn no_more_is_said_than_the_client_takes_and_others_do_not_wait_for_it() {
     let mut client = Client::new();
     client.ask(3);
-    // Of each call 10 bytes from here on.
+    // Sets the window of each call to 10 bytes.
     client.say(Kind::Settings, 0, 0, &[0, 4, 0, 0, 0, 10]);
     client.came();
 
@@ -236,7 +236,7 @@ fn what_cannot_be_answered_ends_with_its_status_and_hurts_no_other_call() {
     client.say(Kind::Data, 0, 9, &long);
     client.call(11, CALL);
     client.say(Kind::Data, 0, 11, &[1, 0, 0, 0, 0]);
-    // What is under way to calls that are over is passed over.
+    // Data in flight for calls that have ended is ignored.
     client.say(Kind::Data, 0, 9, b"more");
 
     let ends = [(3, 2), (5, 6), (7, 3), (9, 8), (11, 2)];
@@ -260,7 +260,7 @@ fn whoever_asks_and_gives_up_asks_no_more_than_others_at_a_time() {
         client.say(Kind::Reset, 0, call, &[0; 4]);
     }
 
-    // One place is the stream's.
+    // The bidirectional stream counts as one call.
     assert_eq!(client.heard.len(), most as usize - 1);
     assert_eq!(client.came().len(), 10);
     for number in 1..most {
@@ -379,7 +379,7 @@ fn whoever_does_not_keep_to_the_protocol_is_told_why() {
             Fault::Window,
             &[(Kind::Window, 0, 0, &[0x7f, 0xff, 0xff, 0xff])],
         ),
-        // A head without an end.
+        // A header block that never ends.
         (
             Fault::TooMuch,
             &[

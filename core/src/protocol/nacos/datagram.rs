@@ -1,4 +1,7 @@
-//! What HTTP clients are told between two questions, by datagram (`nacos.md` 2.11).
+//! UDP pushes to Nacos 1 HTTP clients, which announce changes between two polls.
+//!
+//! A push is a JSON object of type `dom`. The client replies with a `push-ack` that echoes its
+//! `lastRefTime`.
 
 use std::io::Write;
 
@@ -6,9 +9,9 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde::{Deserialize, Serialize};
 
-/// What is longer goes compressed: clients know it by its first bytes.
+/// Longer pushes are compressed with gzip, which clients detect by the magic bytes.
 const PLAIN_BYTES_MAX: usize = 1_024;
-/// The longest that IPv4 carries.
+/// The largest UDP payload over IPv4.
 const BYTES_MAX: usize = 65_507;
 
 #[derive(Serialize)]
@@ -16,7 +19,7 @@ const BYTES_MAX: usize = 65_507;
 struct Told<'a> {
     r#type: &'a str,
     data: &'a str,
-    /// Echoed, nothing else.
+    /// The push number. Clients only echo it.
     last_ref_time: u32,
 }
 
@@ -27,7 +30,8 @@ struct Answer {
     last_ref_time: u32,
 }
 
-/// A service under a number; nothing if it is too long for a datagram: its client asks again soon.
+/// Encodes push `number` of a service. Returns `None` if it does not fit in a datagram; the client
+/// then gets it with its next poll.
 pub fn tell(number: u32, service: &[u8]) -> Option<Vec<u8>> {
     let told = Told {
         r#type: "dom",
@@ -43,7 +47,7 @@ pub fn tell(number: u32, service: &[u8]) -> Option<Vec<u8>> {
     (told.len() <= BYTES_MAX).then_some(told)
 }
 
-/// The number of what a client says to have taken.
+/// The push number in an acknowledgement, or `None` if the datagram is something else.
 pub fn taken(answer: &[u8]) -> Option<u32> {
     let answer: Answer = serde_json::from_slice(answer).ok()?;
     (answer.r#type == "push-ack").then_some(answer.last_ref_time)

@@ -1,4 +1,4 @@
-//! What HTTP clients say in parameters (`nacos.md` 2.9): the same that gRPC clients say in JSON.
+//! The parameters of Nacos HTTP requests. They carry the fields that gRPC clients send as JSON.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 use super::request::{Fields, Misunderstood, Page};
 use super::{Instance, Service};
 
-/// The parameters of a request, decoded.
+/// The decoded parameters of a request.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Form(BTreeMap<String, String>);
 
 impl Form {
-    /// Of two that have a name the first counts.
+    /// Collects parameters. If a name repeats, the first value wins.
     pub fn new<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
         let mut form = BTreeMap::new();
         for (name, value) in pairs {
@@ -22,14 +22,15 @@ impl Form {
         Self(form)
     }
 
-    /// The same, but for what is said here.
+    /// Sets a parameter, replacing any previous value.
     #[must_use]
     pub fn with(mut self, name: &str, value: &str) -> Self {
         self.0.insert(name.to_owned(), value.to_owned());
         self
     }
 
-    /// What one of them says, if it says anything. Python's clients write `None` where they have nothing to say.
+    /// The value of a parameter, unless it is missing or empty. Python clients send `None` for a
+    /// missing value.
     pub fn value(&self, name: &str) -> Option<&str> {
         let value = self.0.get(name)?.as_str();
         (!value.is_empty() && value != "None").then_some(value)
@@ -37,19 +38,19 @@ impl Form {
 }
 
 impl Service {
-    /// The service that is meant.
+    /// The service that a form names.
     pub fn of_form(form: &Form) -> Result<Self, Misunderstood> {
         fields(form).service()
     }
 
-    /// Its group alone, for whoever asks for all services of it.
+    /// The namespace and group that a form names, for listing services.
     pub fn group_of_form(form: &Form) -> Result<Self, Misunderstood> {
         fields(form).group()
     }
 }
 
 impl Page {
-    /// The page that is meant.
+    /// The page that a form requests.
     pub fn of_form(form: &Form) -> Self {
         fields(form).page()
     }
@@ -68,17 +69,17 @@ fn fields(form: &Form) -> Fields {
     }
 }
 
-/// A client says that an instance lives.
+/// The heartbeat of an instance.
 #[derive(Debug, PartialEq)]
 pub struct Beat {
-    /// Which one.
+    /// The instance that is alive.
     pub instance: Instance,
-    /// It is described as it was registered; else only its address is there.
+    /// The heartbeat describes the whole instance, not only its address.
     pub is_whole: bool,
 }
 
 impl Beat {
-    /// The beat in the parameters of a request.
+    /// Parses a heartbeat from the parameters of a request.
     pub fn of_form(form: &Form) -> Result<Self, String> {
         let Some(json) = form.value("beat") else {
             let instance = Instance::of_form(form)?;

@@ -1,12 +1,13 @@
-//! An instance of a Nacos service, and the one text by which it is published.
+//! A Nacos instance, and the single value under which it is published.
 //!
 //! ```text
 //! 10.0.0.7:8080?weight=2&nacos.cluster=EAST&version=1.4
 //! [scheme://]host:port[/path][?key=value&…]
 //! ```
 //!
-//! What is as usual is left out. `weight` and what begins with `nacos.` are of the instance, all else is its metadata; a metadata key that looks
-//! like one of those has its first letter encoded, and is told apart by that. What SOFARegistry's clients publish in this form is an instance, too.
+//! Defaults are omitted. `weight` and keys that start with `nacos.` are fields of the instance, and
+//! all other keys are metadata. A metadata key that looks like a field has its first letter
+//! percent-encoded. A value of this form from a SOFARegistry client is an instance too.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -26,35 +27,36 @@ const HEALTHY: &str = "nacos.healthy";
 const ENABLED: &str = "nacos.enabled";
 const EPHEMERAL: &str = "nacos.ephemeral";
 const WEIGHT_MAX: f64 = 10_000.0;
-/// Of keys that may come to mean something.
+/// The prefix of keys that are reserved for fields.
 const OWN_PREFIX: &str = "nacos.";
 
-/// What would end a key or a value.
+/// The characters that would end a key or a value.
 const ENCODED: &AsciiSet = &CONTROLS.add(b'%').add(b'&').add(b'=').add(b'#');
 
-/// One address where a service is served.
+/// One address at which a service is available.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(try_from = "Said")]
 pub struct Instance {
-    /// Its host, mostly an IP address.
+    /// The host, usually an IP address.
     pub ip: String,
-    /// Its port.
+    /// The port.
     pub port: u16,
-    /// How much of the calls it wants, beside others.
+    /// The relative share of calls.
     pub weight: f64,
-    /// Whether it can be called.
+    /// Whether the instance is healthy.
     pub healthy: bool,
-    /// Whether it wants to be.
+    /// Whether the instance accepts calls.
     pub enabled: bool,
-    /// It lives with its client, or by beats; otherwise until somebody takes it back.
+    /// Whether the instance ends with its client's connection or heartbeats. Otherwise it stays
+    /// until it is deregistered.
     pub ephemeral: bool,
-    /// Its part of the service.
+    /// The cluster within the service.
     pub cluster: String,
-    /// What else its clients want to know.
+    /// Application-defined keys and values.
     pub metadata: BTreeMap<String, String>,
 }
 
-/// As clients send it (`nacos.md` 2.4): every field may be missing or null.
+/// An instance as clients send it. Every field may be missing or null.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Said {
@@ -99,17 +101,17 @@ impl TryFrom<Said> for Instance {
     }
 }
 
-/// Whether others find it in the text that is published.
+/// Whether `text` can be parsed back as the host of a published value.
 fn is_host(text: &str) -> bool {
     !text.is_empty() && !text.contains(|c: char| c.is_whitespace() || "/?#@[],;\"".contains(c))
 }
 
-/// Some clients write `False`.
+/// Ignores case, because some clients send `False`.
 fn is_no(text: &str) -> bool {
     text.eq_ignore_ascii_case("false")
 }
 
-/// Some clients send numbers where texts are due.
+/// Converts a metadata value to a string. Some clients send numbers.
 fn text_of(value: Value) -> Option<String> {
     match value {
         Value::Null => None,
@@ -119,7 +121,7 @@ fn text_of(value: Value) -> Option<String> {
 }
 
 impl Instance {
-    /// The instance in the parameters of an HTTP request (`nacos.md` 2.9).
+    /// Parses an instance from the parameters of an HTTP request.
     pub fn of_form(form: &Form) -> Result<Self, String> {
         let port = form.value("port").unwrap_or_default();
         let port = port
@@ -138,7 +140,7 @@ impl Instance {
         Self::try_from(plain)?.changed(form)
     }
 
-    /// The same with all that the parameters say otherwise.
+    /// Applies the fields that the parameters set.
     pub fn changed(mut self, form: &Form) -> Result<Self, String> {
         let either = |name, other| form.value(name).or_else(|| form.value(other));
         let is_so = |text: &str| !is_no(text);
@@ -158,7 +160,7 @@ impl Instance {
         Ok(self)
     }
 
-    /// The instance that is published by this text; none if it names no host and port.
+    /// Parses a published value. Returns `None` if it has no host and port.
     pub fn parse(text: &str) -> Option<Self> {
         let (address, query) = text.split_once('?').unwrap_or((text, ""));
         let address = address.split_once("://").map_or(address, |(_, rest)| rest);
@@ -186,7 +188,8 @@ impl Instance {
         Some(instance)
     }
 
-    /// By the key as it is written: one whose first letter is encoded is metadata.
+    /// Sets a field or a metadata entry. `key` is still encoded, so one with an encoded first
+    /// letter is metadata.
     fn be_told(&mut self, key: &str, value: String) {
         match key {
             CLUSTER => self.cluster = value,
@@ -201,7 +204,7 @@ impl Instance {
     }
 }
 
-/// Metadata in a parameter: a JSON object, or `key=value` with commas between.
+/// Parses a metadata parameter: a JSON object, or comma-separated `key=value` pairs.
 pub fn metadata_of(text: &str) -> Result<Vec<(String, String)>, String> {
     if text.trim_start().starts_with('{') {
         let object: BTreeMap<String, Value> = serde_json::from_str(text)
@@ -231,7 +234,7 @@ fn decoded(text: &str) -> String {
 }
 
 impl fmt::Display for Instance {
-    /// The text by which it is published.
+    /// Writes the value under which the instance is published.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.ip.contains(':') {
             write!(f, "[{}]:{}", self.ip, self.port)?;
@@ -361,7 +364,7 @@ mod tests {
             form(&[("ip", "a"), ("port", "1"), ("metadata", "{")]),
             form(&[("ip", "a"), ("port", "1"), ("weight", "much")]),
             form(&[("ip", "a"), ("port", "1"), ("weight", "NaN")]),
-            // Nobody would find it in the text that is published.
+            // This host could not be parsed back from the published value.
             form(&[("ip", "a,b"), ("port", "1")]),
             form(&[("port", "1")]),
         ] {

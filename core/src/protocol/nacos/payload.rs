@@ -1,54 +1,54 @@
-//! The envelope of every message: its type by name, and JSON.
+//! The protobuf envelope of every gRPC message: a type name and a JSON body.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 
-/// What a message is and who sends it.
+/// The type and the sender of a message.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Metadata {
-    /// The name of its class in Java, without a package.
+    /// The name of the message's Java class, without the package.
     #[prost(string, tag = "3")]
     pub r#type: String,
-    /// What the client believes its address to be.
+    /// The address that the client reports for itself.
     #[prost(string, tag = "8")]
     pub client_ip: String,
-    /// A token, the application.
+    /// Headers, such as the access token and the application name.
     #[prost(btree_map = "string, string", tag = "7")]
     pub headers: BTreeMap<String, String>,
 }
 
-/// `google.protobuf.Any`, whose type nobody looks at.
+/// A `google.protobuf.Any`, whose type URL is unused.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Body {
-    /// JSON.
+    /// The JSON text.
     #[prost(bytes = "bytes", tag = "2")]
     pub value: Bytes,
 }
 
-/// A message (`nacos.md` 2.1).
+/// The `Payload` message of the Nacos gRPC service, used for requests and responses alike.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Payload {
-    /// What it is.
+    /// The message's type and headers.
     #[prost(message, optional, tag = "2")]
     pub metadata: Option<Metadata>,
-    /// What it says.
+    /// The message's content.
     #[prost(message, optional, tag = "3")]
     pub body: Option<Body>,
 }
 
-/// A message as it is sent: bytes of its own, then bytes that it may share with others.
+/// An encoded message in two parts, so that many clients can share one list without a copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Message {
-    /// In front.
+    /// The first part, specific to this message.
     pub own: Bytes,
-    /// Behind them.
+    /// The second part, which other messages may share.
     pub shared: Bytes,
 }
 
 impl Message {
-    /// A message of this type whose JSON begins with `text` and goes on with `shared`.
+    /// Encodes a message of type `kind` whose JSON is `text` followed by `shared`.
     pub(in crate::protocol) fn new(kind: &str, text: &[u8], shared: Bytes) -> Self {
         let said = text.len() + shared.len();
         let body = 1 + encoded_len_varint(said as u64) + said;
@@ -64,7 +64,7 @@ impl Message {
         Self { own, shared }
     }
 
-    /// Bytes of both parts.
+    /// The total length of both parts.
     #[expect(clippy::len_without_is_empty, reason = "each message has a type")]
     pub fn len(&self) -> usize {
         self.own.len() + self.shared.len()

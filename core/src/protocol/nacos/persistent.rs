@@ -1,5 +1,7 @@
-//! Instances that stay until somebody takes them back. Nobody keeps them alive, so they are stored with what operators set: durable, the same on all
-//! nodes, and in their backups.
+//! The stored form of persistent instances.
+//!
+//! No client keeps them alive, so they are stored in the meta state with the operators' settings:
+//! durable, the same on all nodes, and included in backups.
 
 use std::sync::Arc;
 
@@ -9,19 +11,19 @@ use crate::model::names::{DEFAULT_GROUP, DEFAULT_INSTANCE_ID, DataInfoId};
 
 use super::{GROUPED, Instance, PUBLIC, Service};
 
-/// The group of all of them among the stored values.
+/// The group of persistent instances among the stored values.
 const STORED: &str = "NACOS_PERSISTENT";
 
-/// One that is stored.
+/// An instance that stays registered until it is deregistered.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Persistent {
-    /// Of which service.
+    /// The service that it belongs to.
     pub service: Service,
-    /// As it was registered.
+    /// The instance as it was registered.
     pub instance: Instance,
 }
 
-/// The value; the rest is in its id.
+/// The stored value. The namespace is part of the id.
 #[derive(Serialize, Deserialize)]
 struct Stored {
     group: String,
@@ -30,12 +32,12 @@ struct Stored {
 }
 
 impl Persistent {
-    /// Whether a stored value may be one.
+    /// Whether `id` is in the group of persistent instances.
     pub fn is_stored_as(id: &DataInfoId) -> bool {
         id.group() == STORED
     }
 
-    /// Where it is stored: one for each service, host, port and cluster.
+    /// The id under which it is stored, unique per service, host, port and cluster.
     pub fn id(&self) -> DataInfoId {
         let Service {
             namespace,
@@ -45,7 +47,7 @@ impl Persistent {
         let Instance {
             ip, port, cluster, ..
         } = &self.instance;
-        // Each has a word for what is usual, and may be left out.
+        // The default namespace and group can be named or omitted. Both must give the same id.
         let namespace = if namespace == PUBLIC { "" } else { namespace };
         let group = if group.is_empty() {
             DEFAULT_GROUP
@@ -56,7 +58,7 @@ impl Persistent {
         DataInfoId::new(&name, namespace, STORED)
     }
 
-    /// What is stored there.
+    /// The value to store.
     pub fn value(&self) -> Arc<str> {
         let stored = Stored {
             group: self.service.group.clone(),
@@ -66,7 +68,7 @@ impl Persistent {
         serde_json::to_string(&stored).expect("texts").into()
     }
 
-    /// What was stored; nothing if it is none.
+    /// Decodes a stored value. Returns `None` if it is not a persistent instance.
     pub fn stored(id: &DataInfoId, value: &str) -> Option<Self> {
         let stored: Stored = serde_json::from_str(value)
             .ok()

@@ -1,4 +1,5 @@
-//! What clients say (`nacos.md` 2.2, 2.3): every field may be missing or null, unknown ones are passed over.
+//! Decodes the gRPC messages of Nacos clients. Every field may be missing or null, and unknown
+//! fields are ignored.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,101 +13,101 @@ use crate::limits;
 use super::payload::{Metadata, Payload};
 use super::{GROUPED, Instance, Persistent, Service};
 
-/// How many services are on a page whose size is not said.
+/// The default number of services on a page.
 const PAGE_SIZE: usize = 20;
 
-/// What a client asks, to be answered.
+/// A unary call of a client.
 #[derive(Debug, PartialEq)]
 pub struct Asked {
-    /// Echoed.
+    /// The id to echo in the response.
     pub request_id: String,
-    /// What it was given when it showed a name and a password.
+    /// The access token from the client's login.
     pub token: Option<String>,
-    /// What it is.
+    /// The operation.
     pub request: Request,
 }
 
-/// What a client may ask.
+/// The operations that a client can request.
 #[derive(Debug, PartialEq)]
 pub enum Request {
-    /// Which connection it has.
+    /// Asks for the connection's id.
     ServerCheck,
-    /// Nothing: it shows that it lives.
+    /// A keepalive.
     HealthCheck,
-    /// Its instances of a service are these from here on, whatever they were.
+    /// Replaces the client's instances of a service.
     Publish {
-        /// Which service.
+        /// The service.
         service: Service,
-        /// All of them.
+        /// All of the client's instances of it.
         instances: Vec<Instance>,
-        /// How it called what it does; echoed.
+        /// The request's `type` field, echoed in the response.
         word: String,
-        /// Whether it sent a list, which is answered by another type.
+        /// Whether this is a batch request, which has its own response type.
         is_batch: bool,
     },
-    /// An instance stays until it is taken back.
+    /// Registers or deregisters a persistent instance.
     Persist {
-        /// Which, and of which service.
+        /// The instance and its service.
         persistent: Persistent,
-        /// Whether it is taken back.
+        /// Whether to deregister it.
         is_over: bool,
-        /// How the client called what it does; echoed.
+        /// The request's `type` field, echoed in the response.
         word: String,
     },
-    /// To be told of each change of a service, or no more.
+    /// Subscribes to a service, or unsubscribes.
     Subscribe {
-        /// Which service.
+        /// The service.
         service: Service,
-        /// Which clusters of it, with commas between; empty means all.
+        /// Comma-separated clusters; empty means all.
         clusters: String,
-        /// False ends it.
+        /// False to unsubscribe.
         subscribes: bool,
     },
-    /// What a service is.
+    /// Reads the instances of a service once.
     Query {
-        /// Which service.
+        /// The service.
         service: Service,
-        /// Which clusters of it.
+        /// Comma-separated clusters; empty means all.
         clusters: String,
-        /// None that is unhealthy.
+        /// Whether to omit unhealthy instances.
         only_healthy: bool,
     },
-    /// Something about configuration.
+    /// A request to the Nacos configuration service.
     Configuration(Configuration),
-    /// Which services there are.
+    /// Lists service names.
     List {
-        /// Their group; it has no name.
+        /// The namespace and group. The name is empty.
         group: Service,
-        /// How many of them, from where on.
+        /// The page to return.
         page: Page,
     },
 }
 
-/// What clients want of configuration. None is kept here, and each is told so in words by which it gives up: after an error it would ask again and
-/// again.
+/// A request to the configuration service, which Rollcall does not implement. Each gets its own
+/// response type, because clients retry a generic error forever.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Configuration {
-    /// What it is.
+    /// Reads a configuration.
     Query,
-    /// To be told what has changed.
+    /// Listens for changes.
     Listen,
-    /// To change it.
+    /// Writes a configuration.
     Publish,
-    /// To remove it.
+    /// Removes a configuration.
     Remove,
 }
 
-/// Which part of a long list is wanted.
+/// One page of a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Page {
-    /// Counted from 1.
+    /// The page number, from 1.
     pub number: usize,
-    /// How much is on each.
+    /// The number of items on a page.
     pub size: usize,
 }
 
 impl Page {
-    /// What is on it.
+    /// The items of `list` on this page.
     pub fn of<T>(self, list: &[T]) -> &[T] {
         let begin = (self.number - 1).saturating_mul(self.size);
         let list = list.get(begin..).unwrap_or_default();
@@ -114,45 +115,45 @@ impl Page {
     }
 }
 
-/// What a client says on its stream, where only it is asked.
+/// A message from a client on its bidirectional stream, where only the server sends requests.
 #[derive(Debug, PartialEq)]
 pub enum Said {
-    /// Who it is.
+    /// Introduces the client.
     Setup {
-        /// The application; empty if it names none.
+        /// The application; empty if the client names none.
         app: String,
-        /// The name and version of its library.
+        /// The name and version of the client library.
         client_version: String,
-        /// What else it says of itself, its namespace as `tenant` among it.
+        /// The client's labels, including its namespace as `tenant`.
         labels: Vec<(String, String)>,
-        /// It waits to be told what can be done here.
+        /// The client waits for the server's abilities.
         asks_abilities: bool,
     },
-    /// An answer to what it was told.
+    /// The response to a request of the server.
     Answer {
-        /// Of the message that is answered.
+        /// The id of that request.
         request_id: String,
-        /// Whether it took it.
+        /// Whether the client accepted it.
         is_taken: bool,
     },
 }
 
-/// Why something is not understood.
+/// The reason why a message could not be decoded.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Misunderstood {
-    /// Bytes that are no message, or JSON that is none.
+    /// Invalid protobuf or JSON.
     #[error("malformed request: {0}")]
     Unreadable(String),
-    /// A type that is not served.
+    /// A message type that is not supported.
     #[error("unsupported request type {0:?}: Rollcall implements only the Nacos naming service")]
     UnknownType(String),
-    /// A field without which nothing can be done, or one that is too long.
+    /// A required field is missing, or a field is invalid or too long.
     #[error("{0} is missing, invalid or longer than {max} bytes", max = limits::NAME_BYTES_MAX)]
     Bad(&'static str),
 }
 
 impl Misunderstood {
-    /// The number that tells clients what kind of error it is.
+    /// The Nacos error code.
     pub fn code(&self) -> u16 {
         match self {
             Self::Unreadable(_) => 500,
@@ -186,7 +187,7 @@ pub(in crate::protocol) struct Fields {
 }
 
 impl Asked {
-    /// The request in a message.
+    /// Decodes a call.
     pub fn of(message: &[u8]) -> Result<Self, Misunderstood> {
         let (mut metadata, mut fields) = read(message)?;
         let kind = std::mem::take(&mut metadata.r#type);
@@ -265,7 +266,7 @@ impl Request {
 }
 
 impl Said {
-    /// What a message on the stream of a client says.
+    /// Decodes a message from a client's stream.
     pub fn of(message: &[u8]) -> Result<Self, Misunderstood> {
         let (Metadata { r#type: kind, .. }, fields) = read(message)?;
         if kind == "ConnectionSetupRequest" {
@@ -288,7 +289,7 @@ impl Said {
         if kind.ends_with("Response") {
             return Ok(Self::Answer {
                 request_id: fields.request_id.unwrap_or_default(),
-                // Some clients say success=false of what they took.
+                // Some clients send `success=false` for a push that they accepted.
                 is_taken: fields.result_code.is_none_or(|code| code == 200),
             });
         }
@@ -297,7 +298,7 @@ impl Said {
 }
 
 impl Fields {
-    /// Some clients write the group in front of the name.
+    /// Some clients send the name as `group@@name`.
     pub(in crate::protocol) fn service(mut self) -> Result<Service, Misunderstood> {
         let mut name = named("serviceName", self.service_name.take())?;
         if let Some((group, rest)) = name.split_once(GROUPED) {

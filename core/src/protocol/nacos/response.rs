@@ -1,4 +1,5 @@
-//! What is said to clients. No field is ever null: some of them fail on that (`nacos.md` 2.6).
+//! Encodes the gRPC messages to Nacos clients. No field is ever null, because some clients fail on
+//! that.
 
 use std::collections::BTreeMap;
 
@@ -9,40 +10,40 @@ use serde_json::Value;
 use super::Message;
 use super::request::{Configuration, Misunderstood};
 
-/// What a request comes to.
+/// The response to a call.
 #[derive(Clone, Debug)]
 pub enum Answer {
-    /// The name of the connection.
+    /// The id of the connection.
     ServerCheck(String),
-    /// It lives here, too.
+    /// The response to a keepalive.
     HealthCheck,
-    /// The instances are published, or taken back.
+    /// The instances were registered or deregistered.
     Published {
-        /// What the client called it.
+        /// The request's `type` field.
         word: String,
-        /// Whether it sent a list.
+        /// Whether it was a batch request.
         is_batch: bool,
     },
-    /// The service, which is told of from here on.
+    /// The subscription is active. Holds the encoded service.
     Subscribed(Bytes),
-    /// There is no subscription any more.
+    /// The subscription has ended.
     Unsubscribed,
-    /// The service.
+    /// The encoded service.
     Queried(Bytes),
-    /// These services are on the page, of so many in all.
+    /// One page of service names.
     Listed {
-        /// All.
+        /// The number of services on all pages.
         count: usize,
-        /// Those.
+        /// The names on this page.
         names: Vec<String>,
     },
-    /// There is no configuration here.
+    /// The configuration service is not implemented.
     Unconfigured(Configuration),
-    /// It is not done.
+    /// The request failed.
     Refused {
-        /// Why, as clients know it.
+        /// The Nacos error code.
         code: u16,
-        /// The same for people.
+        /// The reason, for people.
         message: String,
     },
 }
@@ -78,14 +79,14 @@ struct Response<'a> {
     changed_configs: Option<[(); 0]>,
 }
 
-/// What clients of Nacos 3 ask for before they use it.
+/// The abilities that Nacos 3 clients check before they use a feature.
 const ABILITIES: [(&str, bool); 4] = [
     ("supportPersistentInstanceByGrpc", true),
     ("fuzzyWatch", false),
     ("lock", false),
     ("mcp", false),
 ];
-/// How a client knows that a configuration is not there, and that something cannot be done.
+/// The error codes for a missing configuration and for an unsupported operation.
 const NO_SUCH_CONFIGURATION: u16 = 300;
 const NOT_DONE: u16 = 501;
 
@@ -97,7 +98,7 @@ impl<'a> Response<'a> {
 }
 
 impl Answer {
-    /// The message that answers the request of this id.
+    /// Encodes the response to the request with this id.
     pub fn message(self, request_id: &str) -> Message {
         let mut response = Response {
             result_code: 200,
@@ -160,11 +161,11 @@ impl Answer {
     }
 }
 
-/// What a client is told on its stream, and answers.
+/// A request that the server sends on a client's stream.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Told<'a> {
-    /// Always empty, and needed by the client for Rust.
+    /// Always empty, but the Rust client requires the field.
     headers: BTreeMap<&'a str, &'a str>,
     request_id: &'a str,
     module: &'a str,
@@ -172,18 +173,18 @@ struct Told<'a> {
     more: BTreeMap<&'a str, Value>,
 }
 
-/// Tells a subscriber of a service.
+/// Encodes the push of a service to a subscriber.
 pub fn notify(request_id: u32, service: Bytes) -> Message {
     let text = told(&request_id.to_string(), "naming", []);
     with_service("NotifySubscriberRequest", text, service)
 }
 
-/// Asks a client whether it is there.
+/// Encodes a liveness probe.
 pub fn detect() -> Message {
     whole("ClientDetectionRequest", &told("detection", "internal", []))
 }
 
-/// Tells a client what can be done here. It waits for that, and answers nothing.
+/// Encodes the server's abilities. The client waits for them and does not respond.
 pub fn abilities() -> Message {
     let table = ABILITIES.map(|(name, is_there)| (name.to_owned(), is_there.into()));
     let table = Value::Object(table.into_iter().collect());
@@ -191,7 +192,7 @@ pub fn abilities() -> Message {
     whole("SetupAckRequest", &text)
 }
 
-/// Asks a client to go to another server. Some do not understand it (`nacos.md` 1.10).
+/// Encodes a request to reconnect to another server. Some client libraries do not understand it.
 pub fn reset(host: &str, port: &str) -> Message {
     let to = [("serverIp", host.into()), ("serverPort", port.into())];
     whole("ConnectResetRequest", &told("reset", "internal", to))
@@ -211,7 +212,7 @@ fn whole(kind: &str, text: &[u8]) -> Message {
     Message::new(kind, text, Bytes::new())
 }
 
-/// The service comes last, and brings the end of the object with it.
+/// Appends the encoded service as the last field. Its bytes include the object's closing brace.
 fn with_service(kind: &str, mut text: Vec<u8>, service: Bytes) -> Message {
     text.pop();
     text.extend_from_slice(b",\"serviceInfo\":");

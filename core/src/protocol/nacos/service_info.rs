@@ -1,4 +1,5 @@
-//! A service as Nacos clients see it: encoded once per version and choice, shared by all who are told.
+//! The instance list of a service as Nacos clients see it. It is encoded once per version and
+//! filter, and shared by all subscribers.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -12,21 +13,23 @@ use crate::model::version::DatumVersion;
 
 use super::{GROUPED, Instance, Settings, Worlds};
 
-/// For so long clients may go by what they know, in milliseconds.
+/// How long clients may cache a list, in milliseconds.
 const CACHE_MS: u32 = 10_000;
-/// The bits of a version that tell owners apart: without them a number stays exact in JavaScript for sixty years.
+/// The low bits of a version, which distinguish owners. Without them the number stays exact in
+/// JavaScript for sixty years.
 const OWNERSHIP_BITS: u32 = 3;
-/// Precedes the last field of a service. No string contains these bytes, because JSON escapes its quotes.
+/// Precedes the last field of a service. No string contains these bytes, because JSON escapes its
+/// quotes.
 const HOSTS_FIELD: &[u8] = b",\"hosts\":";
 
-/// Which instances of a service a client wants to see; those that do not want to be called it never sees.
+/// Selects the instances that a client sees. Disabled instances are never included.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Wanted {
-    /// Their clusters with commas between, as the client wrote them; empty means all.
+    /// Comma-separated clusters, as the client sent them; empty means all.
     pub clusters: Name,
-    /// None that is unhealthy.
+    /// Whether to omit unhealthy instances.
     pub only_healthy: bool,
-    /// The service is told with its group in front of its name, as HTTP clients know it.
+    /// Whether to name the service `group@@name`, as HTTP clients expect.
     pub is_grouped: bool,
 }
 
@@ -38,14 +41,16 @@ impl Wanted {
     }
 }
 
-/// Whether so few of them are healthy that all are to be called.
+/// Whether the healthy share is at or below the protection threshold, so that all instances are
+/// reported as healthy.
 fn are_protected(instances: &[Instance], settings: &Settings) -> bool {
     let healthy = instances.iter().filter(|instance| instance.healthy).count();
     let least = settings.protect_threshold * instances.len() as f64;
     healthy < instances.len() && healthy as f64 <= least && least > 0.0
 }
 
-/// `nacos.md` 2.4: no field may be null or missing.
+/// The Nacos `ServiceInfo` object. No field may be null or missing, because some clients fail on
+/// that.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ServiceInfo<'a> {
@@ -92,8 +97,8 @@ pub struct Host<'a> {
     instance_id_generator: Cow<'a, str>,
 }
 
-/// The service and the end of the object that it is the last field of. An address that several connections publish is there once, as the newest
-/// of them says.
+/// Encodes a service, followed by the closing brace of the object whose last field it is. If
+/// several connections publish one address, the newest registration wins.
 pub(crate) fn encode<'a>(
     service: &DataInfoId,
     wanted: &Wanted,
@@ -149,24 +154,26 @@ pub(crate) fn encode<'a>(
     json
 }
 
-/// The service by itself, without the end of the object that it would be the last field of.
+/// An encoded service without the closing brace of the enclosing object.
 pub fn alone(service: &Bytes) -> Bytes {
     service.slice(..service.len().saturating_sub(1))
 }
 
-/// The JSON array of instances within a service from [`alone`]. The shared bytes are neither copied nor parsed.
+/// The JSON array of instances within a service from [`standalone`]. The shared bytes are neither
+/// copied nor parsed.
 pub fn hosts(service: &[u8]) -> Option<&[u8]> {
     let mut windows = service.windows(HOSTS_FIELD.len());
     let start = windows.position(|it| it == HOSTS_FIELD)? + HOSTS_FIELD.len();
     service[start..].strip_suffix(b"}")
 }
 
-/// Whether a service from [`alone`] lists any instance.
+/// Whether a service from [`standalone`] lists any instance.
 pub fn has_hosts(service: &[u8]) -> bool {
     hosts(service).is_some_and(|hosts| hosts != b"[]")
 }
 
-/// The entry with the address and cluster of `instance` in a service from [`alone`]. Metadata is decoded as text and not interpreted.
+/// The entry with the address and cluster of `instance` in a service from [`standalone`]. Metadata
+/// is decoded as text and not interpreted.
 pub fn find_host(service: &[u8], instance: &Instance) -> Option<Host<'static>> {
     let hosts: Vec<Host<'static>> = serde_json::from_slice(hosts(service)?).ok()?;
     hosts.into_iter().find(|host| {
@@ -176,7 +183,7 @@ pub fn find_host(service: &[u8], instance: &Instance) -> Option<Host<'static>> {
     })
 }
 
-/// The same for a client that may not see any instance.
+/// Encodes a service without instances, for a client that may not see any.
 pub fn encode_empty(service: &DataInfoId, version: DatumVersion) -> Vec<u8> {
     let wanted = Wanted {
         clusters: Name::from(""),

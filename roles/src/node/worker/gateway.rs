@@ -1,4 +1,5 @@
-//! The connections of a core that do not come through its own ring: those of Nacos clients, and its own to other data centers.
+//! The worker's side of everything but Bolt: gateway connections, DNS and remote data centers. It
+//! also applies the stored values that configure them.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -19,7 +20,8 @@ use crate::session::nacos::persistent::is_of_nacos;
 use super::Driver;
 
 impl Driver {
-    /// Takes up what they say.
+    /// Runs the gateway's sweep and hands its queued events to the engine. Returns false if none
+    /// were handled.
     pub(super) fn hear_foreign(&mut self) -> bool {
         self.frontends.apis.look(self.now().monotonic);
         if self.frontends.apis.is_quiet() || !self.transport.mesh.has_room() {
@@ -41,7 +43,7 @@ impl Driver {
         true
     }
 
-    /// Answers those who ask by DNS.
+    /// Answers DNS questions. Returns false if there were none.
     pub(super) fn hear_questions(&mut self) -> bool {
         let now = self.now().monotonic;
         let dns = self.frontends.dns.as_ref();
@@ -51,7 +53,7 @@ impl Driver {
         })
     }
 
-    /// Takes up what other data centers tell.
+    /// Hands the lists from remote data centers to the engine. Returns false if none were handled.
     pub(super) fn hear_centers(&mut self) -> bool {
         if self.frontends.centers.is_quiet() || !self.transport.mesh.has_room() {
             return false;
@@ -62,7 +64,7 @@ impl Driver {
         true
     }
 
-    /// Operators have stored another value there, or any.
+    /// Applies a change of the stored value `stored`, or of all values if it is `None`.
     pub(super) fn follow_stored(&mut self, stored: Option<&DataInfoId>) {
         if stored.is_none_or(Center::is_stored_as) {
             self.follow_centers();
@@ -76,8 +78,9 @@ impl Driver {
         self.keep_persistent(stored);
     }
 
-    /// These are the keys from here on. Whoever may do less by that is to come again and be judged anew; what it publishes awaits it, unless it may
-    /// publish nothing any more.
+    /// Reloads the access keys, and disconnects the clients that lost a permission, so that they
+    /// are authorized again when they reconnect. Their publishers get a grace period, unless the
+    /// client may not publish at all.
     pub(super) fn follow_keys(&mut self, stored: Option<&DataInfoId>) {
         let keys = Rc::clone(self.frontends.apis.gateway.keys());
         let operators = self.roles.engine.session().operators();
@@ -85,7 +88,7 @@ impl Driver {
         if stored.is_none() {
             return;
         }
-        // Many connections come by few keys.
+        // Many connections share few keys.
         let mut losses = BTreeMap::new();
         for id in self.open_connections() {
             let who = if id.is_foreign() {
@@ -105,13 +108,14 @@ impl Driver {
         }
     }
 
-    /// These are the other data centers that operators have named.
+    /// Reloads the remote data centers.
     pub(super) fn follow_centers(&mut self) {
         let operators = self.roles.engine.session().operators();
         self.frontends.centers.be(Center::all(operators));
     }
 
-    /// What clients of Nacos have stored may be another: what stands there, or all of it.
+    /// Reloads one stored Nacos value, or all of them if `stored` is `None`. Only the first core
+    /// keeps them.
     pub(super) fn keep_persistent(&mut self, stored: Option<&DataInfoId>) {
         let operators = self.roles.engine.session().operators();
         match stored {
@@ -141,7 +145,8 @@ impl Driver {
 }
 
 impl Roles {
-    /// Hears this, unless it needs credit that is not there: then it is to be offered again when the session says so.
+    /// Hands an event to the engine. A request that lacks credit is returned, to be offered again
+    /// when the session resumes the connection.
     fn hear(&mut self, connect_id: ConnectId, heard: Heard) -> Result<(), Heard> {
         match heard {
             Heard::Opened { peer, local } => {

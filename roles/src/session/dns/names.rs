@@ -1,4 +1,5 @@
-//! The names that were asked for lately: which service each means, who provides it, and what was made of that.
+//! The cache of recently queried names: the service of each, its providers, and the encoded
+//! answers.
 
 use std::collections::BTreeMap;
 
@@ -12,39 +13,40 @@ use rollcall_core::support::tables::{Seed, Table};
 
 use super::Rules;
 
-/// All of a core, found by what they are called and by the registration that follows them.
+/// The cached names of one core, indexed by name and by subscription.
 pub(super) struct Names {
     by_name: Table<Name, Followed>,
     by_id: BTreeMap<RegisterId, Name>,
     last_id: u64,
-    /// How many were new in the last second in which one was.
-    new: (u64, u32),
+    /// The last second in which a name was added, and the number of attempts in it.
+    recent_additions: (u64, u32),
 }
 
-/// A name, and the service that it means.
+/// The cache entry of one name.
 pub(super) struct Followed {
     pub(super) service: DataInfoId,
     pub(super) id: RegisterId,
     asked_at: Instant,
     list: List,
-    /// Whoever asks may be told of the service that is called so.
+    /// Anonymous clients may subscribe to the service with exactly this name.
     is_allowed: bool,
-    /// What is told of that list, by type and zone of whoever asks, and how often it was: each is told of another provider first.
+    /// The encoded answers by record type and client zone, each with a counter that rotates its
+    /// providers.
     answers: BTreeMap<(u16, Option<names::Name>), (Answer, usize)>,
-    /// When it was sought last what else the name may mean.
+    /// When the cluster was last searched for this name.
     sought_at: Option<Instant>,
 }
 
 enum List {
-    /// Not there yet.
+    /// The first list has not arrived yet.
     Awaited,
-    /// No service is called so, and what else the name means has yet to be found.
+    /// No service has exactly this name, and the search for another match is pending.
     Sought,
-    /// There is no such service; names that end with this one may be some.
+    /// There is no such service. Longer names that end with this one may exist.
     Unknown {
         ends_others: bool,
     },
-    /// Nothing is made of it before somebody asks.
+    /// The list as received. It is decoded for the first question.
     Unread(Bytes),
     Read(Providers),
 }
@@ -55,7 +57,7 @@ impl Names {
             by_name: seed.table(),
             by_id: BTreeMap::new(),
             last_id: 0,
-            new: (0, 0),
+            recent_additions: (0, 0),
         }
     }
 
@@ -67,7 +69,7 @@ impl Names {
         self.by_name.get_mut(name)
     }
 
-    /// This is the newest list of the name that a registration follows.
+    /// Stores the newest list of a subscription, and returns the name it belongs to.
     pub(super) fn put(
         &mut self,
         id: &RegisterId,
@@ -79,17 +81,19 @@ impl Names {
         Some(name.clone())
     }
 
-    /// Whether one more may be followed in this second: whoever makes up names makes work for others, too.
+    /// Whether another name may be added in this second. The limit exists because made-up names
+    /// cause work on other nodes too.
     pub(super) fn may_grow(&mut self, now: Instant) -> bool {
         let second = now.since(Instant::default()).as_secs();
-        if self.new.0 != second {
-            self.new = (second, 0);
+        if self.recent_additions.0 != second {
+            self.recent_additions = (second, 0);
         }
-        self.new.1 += 1;
-        self.new.1 <= limits::DNS_NEW_NAMES_PER_SECOND
+        self.recent_additions.1 += 1;
+        self.recent_additions.1 <= limits::DNS_NEW_NAMES_PER_SECOND
     }
 
-    /// Takes one out where there is room for no more: one that means nothing, or else the one that nobody asked for longest.
+    /// Evicts a name if the cache is full: one without a list if possible, and the least recently
+    /// queried first.
     pub(super) fn make_room(&mut self) -> Option<Followed> {
         if self.by_name.len() < limits::DNS_NAMES_MAX {
             return None;
@@ -136,7 +140,7 @@ impl Names {
         Some(followed)
     }
 
-    /// Takes out those that nobody has asked for in so long.
+    /// Removes and returns the names that have not been queried for too long.
     pub(super) fn take_forgotten(&mut self, now: Instant) -> Vec<Followed> {
         let names = self.by_name.iter();
         let forgotten = names.filter(|(_, it)| now.since(it.asked_at) >= limits::DNS_ASKED_MAX);
@@ -145,7 +149,7 @@ impl Names {
         forgotten.filter_map(|name| self.remove(name)).collect()
     }
 
-    /// Some of those of which it is to be found what they mean.
+    /// A batch of the names that await a search.
     pub(super) fn sought(&self) -> Vec<(Name, Sought)> {
         let names = self.by_name.iter();
         let sought = names.filter(|(_, it)| it.is_sought());
@@ -153,7 +157,8 @@ impl Names {
         sought.take(limits::DNS_SOUGHT_MAX).collect()
     }
 
-    /// This is what the name means. Gives what is followed no more and what is from here on, if that is another service.
+    /// Stores the result of a search. If it found a service, returns the old and the new
+    /// subscription.
     pub(super) fn found(
         &mut self,
         now: Instant,
@@ -202,7 +207,8 @@ impl Followed {
         };
     }
 
-    /// Notes that somebody asks. What meant nothing some time ago may mean something by now.
+    /// Records a query. An unknown name is searched again after a while, because its service may
+    /// have appeared.
     pub(super) fn be_asked(&mut self, now: Instant) {
         self.asked_at = now;
         let sought_at = self
@@ -214,12 +220,13 @@ impl Followed {
         }
     }
 
-    /// Whether it is to be found what it means.
+    /// Whether the name awaits a search.
     pub(super) fn is_sought(&self) -> bool {
         matches!(self.list, List::Sought)
     }
 
-    /// What whoever is in this zone is told, and whose turn it is to be named first. Nothing before the first list.
+    /// The answer for a client in `zone`, and the rotation to apply. Returns `None` before the
+    /// first list.
     pub(super) fn answer(
         &mut self,
         kind: RecordType,

@@ -1,4 +1,4 @@
-//! What names mean that no service is called exactly: all services of the cluster are looked through, for many names at once.
+//! Searches all services of the cluster for names that match none exactly, in batches.
 
 use std::time::Duration;
 
@@ -7,13 +7,14 @@ use rollcall_io::executor::rt;
 
 use super::Dns;
 
-/// It rests so many times as long as it looks: whoever makes up names takes no more than a tenth of the time from others.
+/// After a search the task pauses this many times as long, so made-up names use at most a tenth of
+/// the time.
 const RESTS: u32 = 9;
-/// How long it rests at least where not every node has answered.
+/// The shortest pause after a search that not every node answered.
 const RETRY: Duration = Duration::from_millis(100);
 
 impl Dns {
-    /// Has somebody look, unless somebody does.
+    /// Starts the search task, unless it is running.
     pub(super) fn seek(&self) {
         if self.is_seeking.replace(true) {
             return;
@@ -25,7 +26,7 @@ impl Dns {
         });
     }
 
-    /// False if nothing was to be found.
+    /// Searches for one batch of names. Returns false if none was waiting.
     async fn seek_some(&self) -> bool {
         let names = self.names.borrow().sought();
         if names.is_empty() {

@@ -1,4 +1,4 @@
-//! Those who asked for a name of which there is no list yet.
+//! Questions that wait for the first list of their name.
 
 use std::net::IpAddr;
 
@@ -12,7 +12,7 @@ use rollcall_io::desk::Asker;
 
 use super::{Asking, Dns};
 
-/// One of them, with all that it said.
+/// A waiting question and its original message.
 pub(super) struct Waiting {
     since: Instant,
     name: Name,
@@ -22,14 +22,14 @@ pub(super) struct Waiting {
     way: Way,
 }
 
-/// Where an answer goes.
+/// Where to send an answer.
 pub(super) enum Way {
     Datagram(Box<Asker>),
     Stream(oneshot::Sender<Vec<u8>>),
 }
 
 impl Dns {
-    /// Keeps a question until the name has a list.
+    /// Queues a question until its name has a list.
     pub(super) fn wait(
         &self,
         now: Instant,
@@ -39,7 +39,7 @@ impl Dns {
     ) {
         let mut waiting = self.waiting.borrow_mut();
         if waiting.len() >= limits::DNS_WAITING_MAX {
-            // Whoever hears nothing asks again.
+            // The client retries when it gets no answer.
             self.stats.borrow_mut().dns_unanswered += 1;
             return;
         }
@@ -53,7 +53,8 @@ impl Dns {
         });
     }
 
-    /// Answers those who wait for this name, as far as there is an answer by now.
+    /// Answers the questions that wait for `name`. Those that cannot be answered yet are queued
+    /// again.
     pub(super) fn tell_waiting(&self, name: &Name) {
         let now = Clock::monotonic();
         for waiting in self.take_waiting(|it| it.name == *name) {
@@ -71,7 +72,7 @@ impl Dns {
         }
     }
 
-    /// Tells those who have waited for too long that nothing is known yet.
+    /// Answers overdue questions with SERVFAIL.
     pub(super) fn disappoint(&self, now: Instant) {
         let is_overdue = |it: &Waiting| now.since(it.since) >= limits::DNS_WAIT_MAX;
         for waiting in self.take_waiting(is_overdue) {
@@ -94,7 +95,7 @@ impl Dns {
                     desk.answer(&asker, &answer);
                 }
             }
-            // Whoever asked may have left.
+            // The client may have disconnected.
             Way::Stream(asker) => drop(asker.send(answer)),
         }
     }

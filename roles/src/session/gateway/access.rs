@@ -17,21 +17,22 @@ use crate::session::permissions::SharedKeys;
 use super::Gateway;
 use super::http_error::Refused;
 
-/// The parameter that says by whose key somebody comes. Only this side writes it.
+/// The form parameter that holds the authenticated client's name. The server always overwrites it,
+/// so a client cannot forge it.
 pub(crate) const WHO: &str = "rollcall.who";
 
-/// Whose token or certificate was shown with a request; empty if nobody's.
+/// The name under which a request was authenticated, or an empty string if it is anonymous.
 pub(crate) fn shown_by(form: &Form) -> &str {
     form.value(WHO).unwrap_or_default()
 }
 
 impl Gateway {
-    /// Those by which all clients of this core are judged.
+    /// The access keys for all clients of this core, including Bolt and DNS clients.
     pub(crate) fn keys(&self) -> &SharedKeys {
         &self.keys
     }
 
-    /// By whose key or certificate a client came.
+    /// The name of the key or certificate that a connection authenticated with.
     pub(crate) fn who(&self, id: ConnectId) -> Option<Box<str>> {
         self.find(id)?.who.borrow().clone()
     }
@@ -49,7 +50,8 @@ impl Gateway {
         }
     }
 
-    /// A request with the name of whoever has shown a token with it, or a name and a password.
+    /// Authenticates an HTTP request and records the client's name in its form. The first valid
+    /// credential counts: access token, user name and password, bearer secret, client certificate.
     pub(crate) fn knowing(&self, form: Form, head: &RequestHead) -> Form {
         let keys = self.keys.borrow();
         if keys.are_none() {
@@ -74,7 +76,7 @@ impl Gateway {
         form.with(WHO, &who)
     }
 
-    /// The same for a service that is named as all but Nacos clients name it.
+    /// Checks that the client of an authenticated form has a permission on a service.
     pub(crate) fn allow_id(
         &self,
         form: &Form,

@@ -1,4 +1,4 @@
-//! One Nacos client: what it publishes, what it waits for, and what the core has yet to hear of it.
+//! One virtual connection: its queued events, its pending requests and its published instances.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -46,63 +46,63 @@ impl Endpoints {
     }
 }
 
-/// What a core hears of one of these clients, in order.
+/// An event of a gateway connection. The worker passes these to the session in order.
 #[derive(Debug)]
 pub(crate) enum Heard {
-    /// It connected.
+    /// The client connected.
     Opened { peer: SocketAddr, local: SocketAddr },
-    /// It asks something.
+    /// The client sent a request.
     Asked { number: u32, request: Request },
-    /// It answered a push.
+    /// The client acknowledged a push.
     Acknowledged { number: u32, is_taken: bool },
-    /// A push has left.
+    /// A push was written to the socket.
     Sent(u32),
-    /// It takes further pushes.
+    /// The connection has room for more pushes.
     Writable,
-    /// It is gone.
+    /// The connection ended.
     Closed(EndedBy),
 }
 
 pub(crate) struct Connection {
     pub(crate) id: ConnectId,
     pub(crate) peer: SocketAddr,
-    /// What it is told to be called, another for each connection there ever was.
+    /// The unique connection id that is reported to the client.
     pub(crate) name: String,
     pub(crate) app: RefCell<Name>,
-    /// By whose key or certificate it came.
+    /// The name of the key or certificate that the client authenticated with.
     pub(crate) who: RefCell<Option<Box<str>>>,
-    /// What else it told of itself.
+    /// The client version and labels that the client announced.
     pub(crate) told: RefCell<Introduction>,
-    /// It is one of those that its application may have.
+    /// Counts this connection against the limit of its application.
     pub(crate) place: RefCell<Option<AppPlace>>,
-    /// It was asked to go to another server, and has until then.
+    /// When a client that was redirected to another server is disconnected.
     pub(crate) leaves_by: Cell<Option<Instant>>,
     pub(crate) line: Rc<Line>,
-    /// How it is told of what it follows, if it holds no connection.
+    /// The UDP socket for pushes to a connectionless client.
     pub(crate) datagrams: RefCell<Option<Rc<Datagrams>>>,
-    /// Whoever reads its lists here.
+    /// Receives the connection's lists if its client is within this process.
     pub(crate) reader: RefCell<Option<Rc<dyn Lists>>>,
     pub(crate) heard_at: Cell<Instant>,
-    /// It was asked whether it lives.
+    /// When the unanswered liveness probe was sent, if there is one.
     pub(crate) probed_at: Cell<Option<Instant>>,
-    /// What the core has yet to hear.
+    /// The events that the worker has yet to handle.
     unheard: RefCell<VecDeque<Heard>>,
-    /// Somebody will look at `unheard`.
+    /// The connection is in the gateway's queue, or waits for credit.
     is_listed: Cell<bool>,
-    /// The core has heard of its end: nothing is answered any more.
+    /// The worker has handled the close event, so no more responses will come.
     is_over: Cell<bool>,
     numbers: Cell<u32>,
-    /// Who waits for what the session answers.
+    /// The requests that await the session's response, by request number.
     answers: RefCell<BTreeMap<u32, oneshot::Sender<Answer>>>,
-    /// Who waits for a first list, by the registration that it comes for.
+    /// The calls that await the first list of a subscription.
     lists: RefCell<BTreeMap<RegisterId, FirstList>>,
-    /// Its instances.
+    /// The instances that the connection publishes, by service.
     published: RefCell<BTreeMap<DataInfoId, BTreeSet<RegisterId>>>,
 }
 
 struct FirstList {
     tell: oneshot::Sender<Bytes>,
-    /// That is all the client wants.
+    /// The client wants only this list, and no push.
     is_once: bool,
 }
 
@@ -137,13 +137,14 @@ impl Connection {
         self.probed_at.set(None);
     }
 
-    /// Another number than all before.
+    /// Returns a new request number.
     pub(crate) fn next_number(&self) -> u32 {
         self.numbers.set(self.numbers.get().wrapping_add(1));
         self.numbers.get()
     }
 
-    /// Lets go whoever waits for something: their calls hold the connection, and it holds what they wait for.
+    /// Fails all pending requests. This breaks a reference cycle: their tasks hold the connection,
+    /// and it holds their senders.
     pub(super) fn end(&self) {
         self.is_over.set(true);
         self.answers.take();
@@ -153,12 +154,12 @@ impl Connection {
         }
     }
 
-    /// True if nobody was going to look.
+    /// Queues an event. Returns true if the caller must schedule the connection.
     pub(super) fn note(&self, heard: Heard) -> bool {
         if self.is_over.get() {
             return false;
         }
-        // Bounded by what it may ask at a time, and by its pushes.
+        // Bounded by the client's concurrent requests and its pushes.
         self.unheard.borrow_mut().push_back(heard);
         !self.is_listed.replace(true)
     }
@@ -170,11 +171,11 @@ impl Connection {
     }
 
     pub(super) fn put_back(&self, heard: Heard) {
-        // Bounded by what it held before: it was taken from there.
+        // Bounded by the previous length: the event was just taken from this queue.
         self.unheard.borrow_mut().push_front(heard);
     }
 
-    /// These are its instances of a service from here on; gives those that were.
+    /// Records the connection's instances of a service, and returns the previous ones.
     pub(crate) fn replace(
         &self,
         service: &DataInfoId,
@@ -189,7 +190,7 @@ impl Connection {
         former.unwrap_or_default()
     }
 
-    /// What the session will answer to the request of this number.
+    /// Returns a receiver for the session's response to request `number`.
     pub(super) fn await_answer(&self, number: u32) -> oneshot::Receiver<Answer> {
         let (tell, told) = oneshot::channel();
         if !self.is_over.get() {
@@ -200,12 +201,12 @@ impl Connection {
 
     pub(crate) fn answered(&self, number: u32, answer: Answer) {
         if let Some(waiting) = self.answers.borrow_mut().remove(&number) {
-            // Whoever asked may have given up.
+            // The caller may have stopped waiting.
             let _ = waiting.send(answer);
         }
     }
 
-    /// The list that the first push of this subscription shows.
+    /// Returns a receiver for the list in the first push of a subscription.
     pub(crate) fn await_list(
         &self,
         register_id: RegisterId,
@@ -217,19 +218,20 @@ impl Connection {
         told
     }
 
-    /// Nobody waits for it any more.
+    /// Stops waiting for the first list of a subscription.
     pub(crate) fn forget_list(&self, register_id: &RegisterId) {
         self.lists.borrow_mut().remove(register_id);
     }
 
-    /// Gives a list to those who wait for it. True if nobody else is to be told: a client that subscribes anew after it lost its connection
-    /// throws the answer away and goes by what it is pushed.
+    /// Completes the calls that wait for this list. Returns true if all were one-time queries, so
+    /// that no push is needed. A subscriber needs the push as well: after a reconnect it discards
+    /// the response and relies on the push.
     pub(crate) fn give(&self, register_ids: &[RegisterId], list: &Bytes) -> bool {
         let mut lists = self.lists.borrow_mut();
         let mut is_all = true;
         for register_id in register_ids {
             is_all &= lists.remove(register_id).is_some_and(|first| {
-                // Whoever asked may have given up.
+                // The caller may have stopped waiting.
                 let _ = first.tell.send(list.clone());
                 first.is_once
             });

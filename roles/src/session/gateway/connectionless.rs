@@ -1,4 +1,8 @@
-//! Clients that hold no connection: to the session each is one, for as long as somebody here answers for it.
+//! Virtual connections for clients that hold no connection of their own.
+//!
+//! The session ties registrations to connections, so each such client gets one for as long as its
+//! front end keeps it alive. They count against the node's connection limits, and against a limit
+//! per address.
 
 use std::collections::btree_map::Entry;
 use std::convert::Infallible;
@@ -14,7 +18,7 @@ use super::Gateway;
 use super::connection::{Connection, Endpoints};
 
 impl Gateway {
-    /// Has the session know a client that holds no connection. What it is told goes by datagram, if it takes any.
+    /// Opens a virtual connection that lasts until it is cut.
     pub(crate) fn visit(self: &Rc<Self>, ends: Endpoints) -> Result<Rc<Connection>, String> {
         self.visit_with(ends, async |connection: &Rc<Connection>| {
             let Err(ended_by) = connection.line.unless_cut(pending::<Infallible>()).await;
@@ -22,7 +26,8 @@ impl Gateway {
         })
     }
 
-    /// Opens a virtual connection that ends when `serve` returns. `serve` must return once the connection is cut.
+    /// Opens a virtual connection that ends when `serve` returns. `serve` must return once the
+    /// connection is cut.
     pub(crate) fn visit_with(
         self: &Rc<Self>,
         ends: Endpoints,

@@ -34,20 +34,21 @@ impl ControlClient {
         self.for_control.borrow().is_empty()
     }
 
-    /// What the control executor is to be told.
+    /// Takes the messages that the worker must send to the control executor.
     pub(crate) fn take_for_control(&self) -> Vec<ToControl> {
         self.for_control.take()
     }
 
-    /// The control executor has answered.
+    /// Completes request `number` with the control executor's response.
     pub(crate) fn told(&self, number: u32, answer: Option<AskResponse>) {
         if let Some(waiting) = self.asked.borrow_mut().remove(&number) {
-            // Whoever asked may have given up.
+            // The caller may have stopped waiting.
             let _ = waiting.send(answer);
         }
     }
 
-    /// What others know; nothing if they do not tell, or too much is asked at a time.
+    /// Sends a request and awaits the response. Returns `None` if there is no response or too many
+    /// requests are pending.
     pub(crate) async fn ask_control(&self, ask: Ask) -> Option<AskResponse> {
         let (tell, told) = oneshot::channel();
         {
@@ -55,7 +56,7 @@ impl ControlClient {
             if asked.len() >= limits::NACOS_ASKS_MAX {
                 return None;
             }
-            // Each is answered once, and used again only after that.
+            // Each request gets exactly one response, and its number is reused only after that.
             let last = asked.last_key_value();
             let number = last.map_or(0, |(&last, _)| last.wrapping_add(1));
             asked.insert(number, tell);
@@ -65,7 +66,7 @@ impl ControlClient {
     }
 
     pub(crate) fn tell_control(&self, message: ToControl) {
-        // Bounded by those who wait, here or on another node.
+        // Bounded by the pending requests, on this node or another.
         self.for_control.borrow_mut().push(message);
         self.ringer.ring_if_asleep();
     }

@@ -3,7 +3,7 @@
 use hyper::StatusCode;
 use rollcall_core::protocol::nacos::request::Misunderstood;
 
-/// Why a request is not followed, as text.
+/// The status and the message of a failed request.
 pub(crate) struct Refused(pub(crate) StatusCode, pub(crate) String);
 
 impl From<Misunderstood> for Refused {

@@ -1,23 +1,25 @@
-//! The JSON provider lists that the gateway delivers within the process, and the trait that receives them.
+//! The JSON provider lists that the gateway delivers within the process, and the trait that
+//! receives them.
 
 use bytes::Bytes;
 use rollcall_core::model::names::RegisterId;
 use rollcall_core::model::version::DatumVersion;
 
-/// A list on its way to a reader.
+/// One version of a service's provider list.
 pub(crate) struct List {
-    /// By which the session knows that it was taken.
+    /// The push number, used to acknowledge the list to the session.
     pub(crate) number: u32,
     pub(crate) version: DatumVersion,
     pub(crate) json: Bytes,
-    /// For which registrations of the reader it is.
+    /// The subscriptions that the list is for.
     pub(crate) register_ids: Vec<RegisterId>,
 }
 
-/// Where lists go.
+/// Receives the lists of a virtual connection.
 pub(crate) trait Lists {
-    /// The newest of a service. True if it is taken at once, and the next may come.
+    /// Receives the newest list of a service. Returns true to acknowledge it at once, so that the
+    /// next one can follow.
     fn put(&self, list: List) -> bool;
-    /// There will be no more.
+    /// Called when the connection has ended and no more lists will come.
     fn end(&self);
 }

@@ -2,11 +2,12 @@
 
 use std::cell::Cell;
 
-/// One of a few places, free again however whoever has it ends: clients may leave while they wait.
+/// One unit of a concurrency limit. It is released on drop, because a client may disconnect while
+/// its request waits.
 pub(crate) struct RequestPermit<'a>(&'a Cell<usize>);
 
 impl<'a> RequestPermit<'a> {
-    /// One more, if there may be.
+    /// Returns a permit, unless `limit` permits are in use.
     pub(crate) fn take(taken: &'a Cell<usize>, limit: usize) -> Option<Self> {
         let is_free = taken.get() < limit;
         is_free.then(|| {

@@ -1,4 +1,5 @@
-//! Requests that front ends make for their clients: registrations with the session, and service lookups across the cluster.
+//! Requests that front ends make for their clients: registrations with the session, and service
+//! lookups across the cluster.
 
 use std::rc::Rc;
 
@@ -28,7 +29,7 @@ pub(crate) enum RegistrationError {
 }
 
 impl Gateway {
-    /// Has a connection publish an instance.
+    /// Publishes an instance on a connection.
     pub(crate) fn put(
         &self,
         connection: &Rc<Connection>,
@@ -43,7 +44,7 @@ impl Gateway {
         self.ask(connection, request)
     }
 
-    /// Has it take an instance back.
+    /// Unpublishes an instance.
     pub(crate) fn withdraw(
         &self,
         connection: &Rc<Connection>,
@@ -54,7 +55,7 @@ impl Gateway {
         self.ask(connection, Request::Withdraw(declared))
     }
 
-    /// Sees to it that what was said of an instance is taken.
+    /// Awaits the response to a publish, and retries once if it was superseded.
     pub(crate) async fn see_to(
         &self,
         connection: &Rc<Connection>,
@@ -64,7 +65,8 @@ impl Gateway {
         answer: oneshot::Receiver<Answer>,
     ) -> Result<(), RegistrationError> {
         match taken(answer).await {
-            // It was taken back by a word that is later by a clock that is ahead: what is said from here on is later still.
+            // A removal stamped by a clock that runs ahead won. A new request is stamped later than
+            // that removal.
             Err(RegistrationError::Refused(Refusal::Superseded { .. })) => {
                 taken(self.put(connection, service, id, text)).await
             }
@@ -72,7 +74,7 @@ impl Gateway {
         }
     }
 
-    /// The names of all services of a group that have instances, wherever in the cluster they are kept.
+    /// The names of all services of a group that have instances, across the cluster.
     pub(crate) async fn list_services(&self, group: &Service) -> Result<Vec<String>, String> {
         let _seat = RequestPermit::take(&self.lists, limits::NACOS_LISTS_MAX)
             .ok_or("too many concurrent service list requests; retry")?;
@@ -83,7 +85,8 @@ impl Gateway {
         }
     }
 
-    /// What names mean that no service is called exactly; nothing unless every node says so.
+    /// Searches the cluster for DNS names that match no service exactly. Returns `None` unless
+    /// every node responds.
     pub(crate) async fn seek(&self, names: Vec<Sought>) -> Option<Vec<Found>> {
         match self.control.ask_control(Ask::Named(names)).await? {
             AskResponse::Named(found) => Some(found),
@@ -102,7 +105,7 @@ impl Gateway {
         Declared {
             data_info_id: data_info_id.clone(),
             register_id,
-            // An instance is whatever was said of it last, by whichever connection: none has versions to go by.
+            // These protocols have no versions. The last write wins, from whichever connection.
             version: 1,
             timestamp: i64::try_from(Clock::now().wall_ms).unwrap_or(i64::MAX),
             zone: zone.unwrap_or_else(|| Name::clone(&self.zone)),
@@ -110,7 +113,7 @@ impl Gateway {
         }
     }
 
-    /// Has the session hear a request.
+    /// Queues a request for the session and returns a receiver for the response.
     pub(crate) fn ask(
         &self,
         connection: &Rc<Connection>,

@@ -1,4 +1,4 @@
-//! Whoever on this core reads services as plain JSON: lists are handed to it, and nothing goes over a wire for that.
+//! A subscriber within the process. It receives lists as JSON, without a socket.
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -11,14 +11,14 @@ use super::Gateway;
 use super::connection::{Connection, Endpoints};
 use super::list::Lists;
 
-/// Somebody who follows any number of services.
+/// Subscribes to any number of services over one virtual connection, which ends on drop.
 pub(crate) struct Follower {
     gateway: Rc<Gateway>,
     connection: Rc<Connection>,
 }
 
 impl Follower {
-    /// One of this core, that is known to operators by an address.
+    /// Creates a watcher that the admin API lists under `address`.
     pub(crate) fn new(
         gateway: &Rc<Gateway>,
         address: SocketAddr,
@@ -32,14 +32,14 @@ impl Follower {
         })
     }
 
-    /// Begins to follow a service, or ends that.
+    /// Subscribes to a service, or unsubscribes if `registers` is false.
     pub(crate) fn follow(&self, service: &DataInfoId, id: &RegisterId, registers: bool) {
         let declared = self.gateway.declared(&self.connection, service, id.clone());
         let request = Request::Plain {
             declared,
             registers,
         };
-        // Whoever waits for a list that never comes has a bound of its own.
+        // The response is not needed: callers have their own timeout for a list that never comes.
         drop(self.gateway.ask(&self.connection, request));
     }
 }

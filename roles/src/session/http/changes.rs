@@ -1,4 +1,5 @@
-//! What is different between two lists of a service, and what is made once for all on a core who want the same.
+//! The difference between two lists of a service, and a cache that computes it once for all streams
+//! of a core.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -7,21 +8,21 @@ use bytes::Bytes;
 use rollcall_core::protocol::json::{List, Provider};
 use serde::Serialize;
 
-/// Longer lists are told whole: to compare them would hold up the core.
+/// Longer lists are sent whole, because comparing them would block the core.
 const COMPARED_BYTES_MAX: usize = 256 << 10;
 
-/// The last thing that was made, and of what.
+/// Caches the most recent result together with its inputs.
 #[derive(Default)]
 pub(super) struct Once(RefCell<Option<(Vec<Bytes>, Option<Bytes>)>>);
 
 impl Once {
-    /// That, if it was made of the same; else it is made.
+    /// Returns the cached result if the inputs are the same buffers, and calls `make` otherwise.
     pub(super) fn made(
         &self,
         of: &[&Bytes],
         make: impl FnOnce() -> Option<Bytes>,
     ) -> Option<Bytes> {
-        // Shared bytes are the same where they lie at the same place, as long as somebody has them.
+        // Address and length identify a shared buffer, because the cache keeps it alive.
         let is_same = |known: &Vec<Bytes>| {
             let place = |bytes: &Bytes| (bytes.as_ptr(), bytes.len());
             known.iter().map(place).eq(of.iter().map(|it| place(it)))
@@ -36,13 +37,13 @@ impl Once {
         made
     }
 
-    /// Lists that nobody is told any more take no memory for long.
+    /// Drops the entry, so that lists that are not requested again do not hold memory.
     pub(super) fn forget(&self) {
         self.0.take();
     }
 }
 
-/// Providers of the later list that the one before has not, and the other way round.
+/// The providers that were added and removed between two versions.
 #[derive(Serialize)]
 struct Change<'a> {
     version: &'a str,
@@ -51,7 +52,7 @@ struct Change<'a> {
     gone: Vec<&'a Provider<'a>>,
 }
 
-/// What leads from one list to the next, as JSON; nothing if they are too long to be compared.
+/// The difference between two lists as JSON, or `None` if they are too long to compare.
 pub(super) fn between(before: &Bytes, now: &Bytes) -> Option<Bytes> {
     if before.len().max(now.len()) > COMPARED_BYTES_MAX {
         return None;
@@ -63,7 +64,7 @@ pub(super) fn between(before: &Bytes, now: &Bytes) -> Option<Bytes> {
         came: Vec::new(),
         gone: Vec::new(),
     };
-    // The same may be there several times.
+    // A list may contain the same provider several times.
     let mut counts: BTreeMap<&Provider<'_>, i64> = BTreeMap::new();
     for provider in &before.providers {
         *counts.entry(provider).or_default() += 1;

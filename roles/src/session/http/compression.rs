@@ -1,4 +1,5 @@
-//! Long answers, packed as their reader likes it: once for all who are told the same.
+//! Compresses long responses according to `Accept-Encoding`, once for all clients that get the same
+//! list.
 
 use std::io::{self, Write};
 
@@ -11,12 +12,12 @@ use rollcall_core::limits;
 
 use super::changes::Once;
 
-/// Shorter ones are not packed.
+/// Shorter responses are not compressed.
 const PACKED_FROM_BYTES: usize = 1 << 10;
-/// The fastest, as for gzip.
+/// The fastest level, as for gzip.
 const ZSTD_LEVEL: i32 = 1;
 
-/// What an answer can be packed with.
+/// A supported content encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Packing {
     Zstd,
@@ -24,7 +25,7 @@ pub(super) enum Packing {
 }
 
 impl Packing {
-    /// As it is called in a head.
+    /// The name in HTTP headers.
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Zstd => "zstd",
@@ -32,7 +33,8 @@ impl Packing {
         }
     }
 
-    /// What a reader likes best; nothing if it takes neither, or likes it better as it is. Of what it likes as much, zstd costs both sides less.
+    /// The encoding that the client prefers, or `None` if it accepts neither or prefers `identity`.
+    /// On a tie zstd wins, because it costs both sides less.
     fn liked(head: &HeaderMap) -> Option<Self> {
         let lines = head.get_all(ACCEPT_ENCODING).iter();
         let lines = lines.filter_map(|line| line.to_str().ok());
@@ -67,7 +69,7 @@ impl Packing {
     }
 }
 
-/// A name, and how much it is liked: `gzip;q=0.5`.
+/// Parses an item such as `gzip;q=0.5` into its name and weight.
 fn weighted(item: &str) -> (&str, f32) {
     let (name, parameters) = item.split_once(';').unwrap_or((item, ""));
     let weight = parameters.trim().strip_prefix("q=");
@@ -75,7 +77,7 @@ fn weighted(item: &str) -> (&str, f32) {
     (name.trim(), weight)
 }
 
-/// The last answer in each packing.
+/// The most recent response in each encoding.
 #[derive(Default)]
 pub(super) struct Packed {
     zstd: Once,
@@ -83,7 +85,8 @@ pub(super) struct Packed {
 }
 
 impl Packed {
-    /// The text as whoever sent this head likes it; nothing if that is as it is, or if packing saves too little or holds up the core for too long.
+    /// Compresses `text` in the client's preferred encoding. Returns `None` if the client wants
+    /// none, or if the text is too short to gain from it or so long that it would block the core.
     pub(super) fn liked(&self, head: &HeaderMap, text: &Bytes) -> Option<(Packing, Bytes)> {
         let range = PACKED_FROM_BYTES..=limits::LIST_PACKED_BYTES_MAX;
         let packing = Packing::liked(head).filter(|_| range.contains(&text.len()))?;
@@ -95,7 +98,7 @@ impl Packed {
         Some((packing, packed?))
     }
 
-    /// What nobody is told any more takes no memory for long.
+    /// Drops the cached responses, so that they do not hold memory.
     pub(super) fn forget(&self) {
         self.zstd.forget();
         self.gzip.forget();

@@ -1,4 +1,5 @@
-//! Providers that are brought by plain HTTP: each stays for as long as was said, and is said again before that is over.
+//! Providers registered through the `/v1` API. Each has a TTL and must be renewed before it
+//! expires.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -19,11 +20,11 @@ use crate::session::gateway::{Connection, Endpoints, Refused, access};
 
 use super::HttpApi;
 
-/// Unless its provider says otherwise.
+/// The TTL if the request names none.
 const USUAL: Duration = Duration::from_secs(30);
 const LONGEST: Duration = Duration::from_secs(3_600);
 
-/// By service and provider.
+/// The leases of a core, by service and provider.
 pub(super) type Leases = RefCell<BTreeMap<(DataInfoId, RegisterId), Lease>>;
 
 pub(super) struct Lease {
@@ -34,7 +35,7 @@ pub(super) struct Lease {
 }
 
 impl HttpApi {
-    /// Has a service provided by `value` for a while; says for how long.
+    /// Registers a provider with `value`, or renews its lease. Returns the TTL.
     pub(super) async fn lease(
         self: &Rc<Self>,
         service: DataInfoId,
@@ -82,12 +83,12 @@ impl HttpApi {
             said_at: Clock::monotonic(),
             ttl,
         };
-        // Bounded by the clients that an address may have.
+        // Bounded by the limit on connectionless clients per address.
         self.leases.borrow_mut().insert(key, lease);
         Ok(ttl)
     }
 
-    /// Has it provided so no more.
+    /// Deregisters a provider.
     pub(super) async fn end_lease(
         &self,
         service: DataInfoId,
@@ -106,18 +107,18 @@ impl HttpApi {
     }
 
     async fn take_out(&self, service: &DataInfoId, id: &RegisterId, by: &Rc<Connection>) {
-        // What nobody takes back ends with the connection.
+        // If this fails, the registration ends with the connection.
         let _ = taken(self.gateway.withdraw(by, service, id)).await;
         by.line.cut(EndedBy::Peer);
     }
 
-    /// Takes out those whose time is over.
+    /// Removes the providers whose leases have expired.
     pub(super) fn look_at_leases(self: &Rc<Self>, now: Instant) {
-        // Nobody could say it again while this core stood still.
+        // No client could renew a lease while this core was stalled.
         let heard_all_since = self.gateway.last_stall();
         self.leases.borrow_mut().retain(|key, lease| {
             let connection = &lease.connection;
-            // Its own silence says nothing.
+            // The TTL decides when the lease ends, not the connection's idle timeout.
             connection.be_heard(now);
             let is_over = now.since(lease.said_at.max(heard_all_since)) >= lease.ttl;
             if is_over {

@@ -1,5 +1,7 @@
-//! In which words a request is said and answered. The HTTP APIs of Nacos 2, and of the clients of Nacos 3, do what the first one does
-//! (`nacos.md` 2.9) under other paths, and wrap each answer:
+//! The versions of the Nacos HTTP API.
+//!
+//! The v2 API and the v3 client API offer the operations of v1 under other paths. Requests are
+//! translated to v1, and each response is wrapped:
 //!
 //! ```text
 //! {"code":0,"message":"success","data":…}
@@ -13,13 +15,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::admin::reply;
 
-/// An instance lives that is not known: its client registers it again.
+/// The v1 code for a heartbeat of an unknown instance. The client then registers it again.
 pub(super) const UNKNOWN: u32 = 20_404;
-/// The same, and a question for an instance that is not there.
+/// The same in v2 and v3, where it also answers a query for an instance that does not exist.
 const NO_INSTANCE: (u32, &str) = (21_003, "instance not found");
 /// The path that lists the instances of a service.
 pub(super) const INSTANCE_LIST: &str = "/nacos/v1/ns/instance/list";
-/// A successful [`Wrapped`] up to its data, for data that is already encoded.
+/// A successful [`Envelope`] up to its data, for data that is already encoded.
 const SUCCESS_PREFIX: &[u8] = br#"{"code":0,"message":"success","data":"#;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +31,7 @@ enum Api {
     Three,
 }
 
-/// A request, in the words of the first API.
+/// A request translated to v1, and the version that the client used.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Call {
     api: Api,
@@ -37,7 +39,7 @@ pub(super) struct Call {
     pub(super) path: String,
 }
 
-/// What it comes to, before it is wrapped.
+/// A v1 response, before it is wrapped.
 pub(super) struct Answer {
     pub(super) status: StatusCode,
     pub(super) is_json: bool,
@@ -52,7 +54,7 @@ struct Wrapped<'a, T> {
 }
 
 impl Call {
-    /// What is meant by a request.
+    /// Translates a method and a path to v1.
     pub(super) fn of(method: &str, path: &str, form: &Form) -> Self {
         let later = [(Api::Two, "/nacos/v2"), (Api::Three, "/nacos/v3/client")];
         let mut later = later.into_iter();
@@ -75,7 +77,7 @@ impl Call {
         }
     }
 
-    /// What something is called in the first API, or in the later ones.
+    /// Chooses a field's name: `first` in v1, `later` in v2 and v3.
     pub(super) fn name(&self, first: &'static str, later: &'static str) -> &'static str {
         match self.api {
             Api::One => first,
@@ -83,7 +85,7 @@ impl Call {
         }
     }
 
-    /// The answer as whoever asked reads it.
+    /// Renders a response in the client's API version.
     pub(super) fn response(&self, answer: Answer) -> Response {
         let Answer {
             status,

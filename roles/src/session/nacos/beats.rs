@@ -1,4 +1,5 @@
-//! Instances whose clients hold no connection: they stay as long as somebody says every few seconds that they live.
+//! Ephemeral instances registered over HTTP. They stay registered as long as their client sends
+//! heartbeats.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -19,29 +20,29 @@ use crate::session::gateway::{Connection, Endpoints, access};
 use super::Nacos;
 use super::calls::encode_instance;
 
-/// By host and port, as Nacos tells such clients apart.
+/// The heartbeat clients by host and port, which is how Nacos identifies them.
 pub(super) type Providers = RefCell<BTreeMap<(String, u16), Rc<Provider>>>;
 
 pub(super) struct Provider {
     connection: Rc<Connection>,
-    /// Whose key brought it; empty if none did.
+    /// The access key that registered this address; empty if there was none.
     who: Box<str>,
-    /// Its instance of each service.
+    /// The client's instance of each service.
     instances: RefCell<BTreeMap<DataInfoId, Beating>>,
 }
 
 #[derive(Clone)]
 struct Beating {
     service: Service,
-    /// As its client says.
+    /// The instance as the client registered it.
     instance: Instance,
     heard_at: Instant,
-    /// It was silent for so long that others are told it is unhealthy.
+    /// The heartbeat is overdue, so the instance is published as unhealthy.
     is_missed: bool,
 }
 
 impl Beating {
-    /// As others are told.
+    /// The instance as subscribers see it.
     fn shown(&self) -> Instance {
         Instance {
             healthy: self.instance.healthy && !self.is_missed,
@@ -49,7 +50,7 @@ impl Beating {
         }
     }
 
-    /// How long it may be silent, by a key of its metadata in milliseconds.
+    /// The timeout that the metadata sets under `key`, in milliseconds, or else `default`.
     fn patience(&self, key: &str, usual: Duration) -> Duration {
         let said = self
             .instance
@@ -70,7 +71,8 @@ impl Beating {
 }
 
 impl Nacos {
-    /// Publishes an instance, in the place of what its client published of this service. An address that is new belongs to `who`.
+    /// Publishes an instance, replacing the client's previous instance of that service. A new
+    /// address becomes the property of `principal`.
     pub(super) async fn register(
         self: &Rc<Self>,
         ends: Endpoints,
@@ -96,7 +98,7 @@ impl Nacos {
         published
     }
 
-    /// Has an instance say otherwise what the parameters name; false if it is not kept alive by beats.
+    /// Updates an instance from the parameters. Returns false if no such heartbeat instance exists.
     pub(super) async fn change(
         self: &Rc<Self>,
         ends: Endpoints,
@@ -114,7 +116,7 @@ impl Nacos {
         Ok(true)
     }
 
-    /// Takes an instance back, if it is there.
+    /// Unpublishes an instance, if it exists.
     pub(super) async fn deregister(
         &self,
         service: &Service,
@@ -128,14 +130,16 @@ impl Nacos {
         self.publish(&provider.connection, service, &[]).await
     }
 
-    /// Whether whoever came by this key may say something of an address: it is not known, its own, or was brought without a key.
+    /// Whether `principal` may change an address: it is unknown, its own, or was registered without
+    /// a key.
     pub(super) fn is_left_to(&self, instance: &Instance, who: &str) -> bool {
         let providers = self.providers.borrow();
         let provider = providers.get(&(instance.ip.clone(), instance.port));
         provider.is_none_or(|it| it.who.is_empty() || *it.who == *who)
     }
 
-    /// An instance lives; false if it is not known, and the beat does not tell enough of it.
+    /// Handles a heartbeat. Returns false if the instance is unknown and the heartbeat does not
+    /// describe it in full.
     pub(super) async fn beat(
         self: &Rc<Self>,
         ends: Endpoints,
@@ -161,16 +165,16 @@ impl Nacos {
         Ok(true)
     }
 
-    /// Tells others of those that are silent, and forgets who has been for long.
+    /// Marks instances with overdue heartbeats as unhealthy, and removes those that have expired.
     pub(super) fn look_at_providers(self: &Rc<Self>, now: Instant) {
         let heard_all_since = self.gateway.last_stall();
         self.providers.borrow_mut().retain(|_, provider| {
-            // Its own silence says nothing.
+            // Heartbeats decide liveness, not the connection's idle timeout.
             provider.connection.be_heard(now);
             provider.instances.borrow_mut().retain(|_, beating| {
                 let silence = now.since(beating.heard_at.max(heard_all_since));
                 let is_late = beating.is_late(silence);
-                // One that has its home elsewhere by now beats there.
+                // If the home has moved to another node, the heartbeats go there.
                 let is_gone = beating.is_gone(silence)
                     || is_late && self.home_of(&beating.instance).is_some();
                 let is_newly_late = !beating.is_missed && is_late;
@@ -190,7 +194,7 @@ impl Nacos {
         });
     }
 
-    /// Publishes what has become of an instance, while others go on.
+    /// Publishes the new state of an instance, or removes it, in a background task.
     fn tell(
         self: &Rc<Self>,
         connection: &Rc<Connection>,

@@ -1,4 +1,4 @@
-//! What each call of a Nacos client comes to.
+//! Handles the gRPC calls of Nacos clients by turning them into requests to the session.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -10,7 +10,7 @@ use rollcall_core::model::names::RegisterId;
 use rollcall_core::protocol::nacos::request::{Asked, Request as Call};
 use rollcall_core::protocol::nacos::response::Answer;
 use rollcall_core::protocol::nacos::{Instance, Message, Service, Wanted, register_id};
-use rollcall_core::session::answer::Answer as Word;
+use rollcall_core::session::answer::Answer as SessionResponse;
 use rollcall_core::session::request::Request;
 use rollcall_io::executor::rt;
 
@@ -19,15 +19,16 @@ use crate::session::gateway::requests::taken;
 
 use super::Nacos;
 
-/// So much of a request is in the log where its client is followed.
+/// The most characters of a request that are logged for a traced client.
 const TRACED_CHARS: usize = 1_000;
-/// The number for what this side cannot do, whoever asks.
+/// The Nacos error code for a failure on the server.
 const SERVER_ERROR: u16 = 500;
-/// Upper bound for an encoded instance. With the names around it, it must fit in one journal record and in one frame between nodes.
+/// Upper bound for an encoded instance. With the names around it, it must fit in one journal record
+/// and in one frame between nodes.
 const INSTANCE_BYTES_MAX: usize = limits::JOURNAL_RECORD_BYTES_MAX - limits::FRAME_BYTES_MAX;
 
 impl Nacos {
-    /// Answers a call, be it understood or not.
+    /// Handles a call. A malformed one gets an error response.
     pub(super) async fn call(&self, connection: &Rc<Connection>, message: &[u8]) -> Message {
         let asked = match Asked::of(message) {
             Ok(asked) => asked,
@@ -109,7 +110,8 @@ impl Nacos {
         }
     }
 
-    /// These are the connection's instances of the service from here on. New ones come before others go: nobody sees fewer than there are.
+    /// Replaces the connection's instances of a service. New ones are published before old ones are
+    /// removed, so subscribers never see a shorter list in between.
     pub(super) async fn publish(
         &self,
         connection: &Rc<Connection>,
@@ -159,7 +161,7 @@ impl Nacos {
         Ok(Answer::Unsubscribed)
     }
 
-    /// Follows a service for as long as it takes to see it once.
+    /// Returns the current list, by subscribing until the first push.
     pub(super) async fn query(
         &self,
         connection: &Rc<Connection>,
@@ -180,7 +182,7 @@ impl Nacos {
         list
     }
 
-    /// Subscribes, and waits for the first list.
+    /// Subscribes and waits for the first list.
     pub(super) async fn follow(
         &self,
         connection: &Rc<Connection>,
@@ -217,7 +219,7 @@ impl Nacos {
         service: &Service,
         register_id: RegisterId,
         wanted: Wanted,
-    ) -> oneshot::Receiver<Word> {
+    ) -> oneshot::Receiver<SessionResponse> {
         let data_info_id = service.data_info_id(&mut self.gateway.names.borrow_mut());
         let request = Request::Instances {
             declared: self
@@ -253,7 +255,7 @@ pub(super) fn encode_instance(instance: &Instance) -> Result<(RegisterId, String
     Ok((id, text))
 }
 
-/// A request for the log.
+/// Describes a request for the log.
 fn shortened(request: &Call) -> String {
     let name = |it: &Service| {
         format!(

@@ -1,9 +1,11 @@
-//! Which node keeps a client that holds no connection. Such clients send each request to another server of theirs: what concerns an instance that is
-//! kept alive by beats is passed on to where all of them are heard.
+//! The home node of a connectionless client.
+//!
+//! An HTTP client may send each request to a different server. Requests about a heartbeat instance
+//! are therefore forwarded to one node, its home, which sees all of them.
 //!
 //! ```text
-//! request ──► any node ──► control executor ──link──► control executor ──► first core of the home
-//!                └── the home does not answer: it is done here, until a beat finds the new home
+//! request ──► any node ──► control executor ──link──► control executor ──► home's first core
+//!                └── no response: handled locally, until a heartbeat reaches the new home
 //! ```
 
 use std::net::SocketAddr;
@@ -19,10 +21,10 @@ use crate::session::gateway::Endpoints;
 
 use super::Nacos;
 
-/// Where clients ask servers of which they know no port.
+/// The port that Nacos clients assume for a server address without one.
 const USUAL_PORT: u16 = 8848;
 
-/// What it is answered.
+/// The response to a request that may have been forwarded.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Reply {
     pub(super) status: u16,
@@ -31,13 +33,14 @@ pub(crate) struct Reply {
 }
 
 impl Nacos {
-    /// The other node where the client of this instance is heard; nothing if that is here.
+    /// The home node of an instance, or `None` if it is this node.
     pub(super) fn home_of(&self, instance: &Instance) -> Option<NodeId> {
         let neighbours = self.neighbours.borrow();
         let neighbours = neighbours.as_ref()?;
         let Instance { ip, port, .. } = instance;
         let sessions = neighbours.table.sessions().iter();
-        // The same on every node, and the same as before for most clients when nodes come or go.
+        // Rendezvous hashing: every node computes the same home, and most clients keep theirs when
+        // nodes join or leave.
         let home = sessions.map(|session| session.node).max_by_key(|node| {
             let place = format!("{ip}:{port} {}", node.0);
             (crc32fast::hash(place.as_bytes()), node.0)
@@ -46,7 +49,7 @@ impl Nacos {
         is_elsewhere.then_some(home)
     }
 
-    /// Where clients may ask, this node first: as those that look for a list of servers read it, without the port that is usual.
+    /// The server list for Nacos clients, with this node first. The default port is omitted.
     pub(super) fn servers(&self, here: SocketAddr) -> Vec<String> {
         let neighbours = self.neighbours.borrow();
         let sessions = neighbours.iter().flat_map(|neighbours| {
@@ -65,7 +68,7 @@ impl Nacos {
         hosts.map(|host| format!("{host}{port}")).collect()
     }
 
-    /// Has another node follow a request; nothing if it does not answer.
+    /// Forwards a request to its home node. Returns `None` if that node does not respond.
     pub(super) async fn pass_on(&self, home: NodeId, visit: &Visit) -> Option<Reply> {
         match self
             .gateway
@@ -78,7 +81,7 @@ impl Nacos {
         }
     }
 
-    /// Follows a request that another node has passed on.
+    /// Handles a request that another node forwarded.
     pub(crate) fn receive(self: &Rc<Self>, ticket: Ticket, visit: Visit) {
         let nacos = Rc::clone(self);
         rt::spawn(async move {

@@ -1,4 +1,4 @@
-//! The HTTP API of Nacos (`nacos.md` 2.9), for clients that hold no connection. What operators ask at this port is answered at their own.
+//! The handlers of the Nacos HTTP naming API, written against its v1 paths under `/nacos/v1/ns`.
 
 use std::rc::Rc;
 
@@ -23,13 +23,13 @@ use super::{Nacos, services};
 
 const INSTANCE: &str = "/nacos/v1/ns/instance";
 const SERVICE: &str = "/nacos/v1/ns/service";
-/// Any name is one that clients may use; this is the one of whoever names none.
+/// The namespace list. Clients may use any namespace, so it shows only the default one.
 const NAMESPACES: &str = r#"{"code":200,"message":null,"data":[{"namespace":"","namespaceShowName":"public","quota":0,"configCount":0,"type":0}]}"#;
-/// How often a client is to say that an instance lives, in milliseconds.
+/// The heartbeat interval reported to clients, in milliseconds.
 const BEAT_INTERVAL: u32 = 5_000;
-/// How long a token is said to be good, in seconds.
+/// The token lifetime reported to clients, in seconds.
 const TOKEN_TTL: u32 = 18_000;
-/// The beat is taken.
+/// The code for an accepted heartbeat.
 const HEARD: u32 = 10_200;
 
 fn bad(why: String) -> Refused {
@@ -76,7 +76,7 @@ fn json(body: impl Into<Bytes>) -> Answer {
 }
 
 impl Nacos {
-    /// Follows a request about an instance that is kept alive by beats, where its client is known.
+    /// Handles a write to an instance on its home node, or here if that node does not respond.
     async fn keep_at_home(self: &Rc<Self>, visit: &Visit, ends: Endpoints) -> Reply {
         let instance = Beat::of_form(&visit.form).ok().map(|beat| beat.instance);
         if let Some(home) = instance.and_then(|instance| self.home_of(&instance))
@@ -87,7 +87,7 @@ impl Nacos {
         self.keep(visit, ends).await
     }
 
-    /// Follows it here.
+    /// Handles a write to an instance on this node.
     pub(super) async fn keep(self: &Rc<Self>, visit: &Visit, ends: Endpoints) -> Reply {
         let instance = Beat::of_form(&visit.form).ok().map(|beat| beat.instance);
         let who = access::shown_by(&visit.form);
@@ -147,7 +147,7 @@ impl Nacos {
         Ok(done())
     }
 
-    /// The same for an instance that stays until it is taken back.
+    /// Handles a write to a persistent instance.
     async fn keep_for_good(&self, visit: &Visit, service: Service) -> Result<(), Refused> {
         let (method, form) = (visit.method.as_str(), &visit.form);
         let persistent = match method {
@@ -204,7 +204,7 @@ impl Nacos {
         call.response(answer)
     }
 
-    /// What can be asked of any node.
+    /// Handles the requests that need no forwarding.
     async fn route(
         self: &Rc<Self>,
         call: &Call,
@@ -232,7 +232,7 @@ impl Nacos {
             }
             (_, SERVICE) => self.set(call, form, ends).await,
             ("PUT", "/nacos/v1/ns/cluster") => self.set(call, form, ends).await,
-            // Of an instance that nobody looks at.
+            // Sets the health of a persistent instance that has no health check.
             ("PUT", "/nacos/v1/ns/health/instance") => {
                 let visit = Visit {
                     method: "PUT".to_owned(),
@@ -247,7 +247,7 @@ impl Nacos {
                 ..json(self.servers(ends.local).join("\r\n"))
             }),
             ("GET", "/nacos/v1/console/namespaces") => Ok(json(NAMESPACES)),
-            // Clients that were given a name and a password ask for a token first.
+            // Clients configured with a user name and a password request a token first.
             ("POST", "/nacos/v1/auth/login" | "/nacos/v1/auth/users/login") => {
                 let token = json!({
                     "accessToken": self.log_in(form)?,
@@ -268,7 +268,7 @@ impl Nacos {
         }
     }
 
-    /// What is set of a service as a whole.
+    /// Reads, changes or deletes the settings of a service.
     async fn set(
         self: &Rc<Self>,
         call: &Call,
@@ -318,7 +318,7 @@ impl Nacos {
         Ok(done().into())
     }
 
-    /// The service as JSON.
+    /// The instance list of a service, as JSON.
     async fn service(
         self: &Rc<Self>,
         form: &Form,
@@ -339,7 +339,7 @@ impl Nacos {
         Ok(service_info::alone(&list.map_err(unable)?))
     }
 
-    /// One instance of a service, which is named so.
+    /// One instance of a service. `name` is the JSON field for the service name.
     async fn one(
         self: &Rc<Self>,
         name: &str,

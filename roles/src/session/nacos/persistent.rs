@@ -1,5 +1,8 @@
-//! Persistent instances. What there are is among what operators set, which all nodes know; each is published by the node that is its home, which looks
-//! every few seconds whether anybody listens there. When that node goes, another is its home.
+//! Persistent instances, which stay registered until they are deregistered.
+//!
+//! They are stored in the replicated meta state, so every node knows them. Each is published by its
+//! home node, which also checks its health every few seconds. When that node leaves, another
+//! becomes the home.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -21,29 +24,29 @@ use crate::session::gateway::{Connection, Endpoints, RequestPermit};
 
 use super::Nacos;
 
-/// Whoever publishes them holds no connection.
+/// The placeholder address of the connection that publishes persistent instances.
 const NOBODY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
-/// Those whose home this node is.
+/// The persistent instances whose home is this node.
 #[derive(Default)]
 pub(super) struct Kept {
-    /// That publishes them; nothing before there is one.
+    /// The virtual connection that publishes them, opened on first use.
     connection: RefCell<Option<Rc<Connection>>>,
-    /// By where they are stored.
+    /// The instances, by the id under which they are stored.
     instances: RefCell<BTreeMap<DataInfoId, Looked>>,
-    /// How many are being looked at.
+    /// The number of health checks in progress.
     looks: Cell<usize>,
-    /// How many are being stored.
+    /// The number of writes in progress.
     stores: Cell<usize>,
-    /// The node ends.
+    /// The node is shutting down.
     is_over: Cell<bool>,
 }
 
-/// One of them, and whether it answers.
+/// A persistent instance and the state of its health check.
 struct Looked {
     persistent: Persistent,
     is_unreachable: bool,
-    /// How often in a row it was found to be otherwise.
+    /// The number of consecutive checks that contradicted `is_unreachable`.
     otherwise: u32,
     looked_at: Instant,
 }
@@ -58,7 +61,7 @@ impl Looked {
         }
     }
 
-    /// As others are told.
+    /// The instance as subscribers see it.
     fn shown(&self) -> Persistent {
         let instance = self.persistent.instance.clone();
         Persistent {
@@ -70,7 +73,7 @@ impl Looked {
         }
     }
 
-    /// It was looked at; true if that makes a difference to others.
+    /// Records the result of a check. Returns true if the health changed.
     fn note(&mut self, answers: bool) -> bool {
         if answers != self.is_unreachable {
             self.otherwise = 0;
@@ -86,7 +89,7 @@ impl Looked {
 }
 
 impl Nacos {
-    /// Stores an instance for a client at this address, or forgets it if it is over.
+    /// Stores an instance on behalf of `client`, or removes it.
     pub(super) async fn persist(
         &self,
         persistent: &Persistent,
@@ -97,7 +100,7 @@ impl Nacos {
         self.store(persistent.id(), value, client).await
     }
 
-    /// Has a value stored for a client at this address, or what is there forgotten.
+    /// Stores a value on behalf of `client`, or removes it if `value` is `None`.
     pub(super) async fn store(
         &self,
         id: DataInfoId,
@@ -121,7 +124,7 @@ impl Nacos {
         }
     }
 
-    /// An instance that is stored, changed as the parameters say.
+    /// The stored instance that the form names, with the form's changes applied.
     pub(super) fn persistent(
         &self,
         service: Service,
@@ -138,7 +141,7 @@ impl Nacos {
         Ok(Some(Persistent { service, instance }))
     }
 
-    /// This is all that is stored, or another node is the home of some of them.
+    /// Reloads everything, after the meta state was replaced or home nodes changed.
     pub(crate) fn follow_all_stored(self: &Rc<Self>, stored: &MetaState) {
         let known: Vec<_> = self.kept.instances.borrow().keys().cloned().collect();
         let gone = known.iter().filter(|&id| stored.provided(id).is_none());
@@ -152,7 +155,7 @@ impl Nacos {
         }
     }
 
-    /// What is stored there may be another.
+    /// Reloads the stored value `id`, which may have changed.
     pub(crate) fn follow_stored(self: &Rc<Self>, id: &DataInfoId, stored: &MetaState) {
         if let Some(service) = Settings::service(id) {
             return self.follow_settings(service, stored);
@@ -179,7 +182,7 @@ impl Nacos {
         }
     }
 
-    /// Looks whether they answer, a few at a time.
+    /// Starts the health checks that are due, within the concurrency limits.
     pub(super) fn look_at_kept(self: &Rc<Self>, now: Instant) {
         let connection = self.kept.connection.borrow().clone();
         let Some(connection) = connection else {
@@ -188,11 +191,12 @@ impl Nacos {
         let mut instances = self.kept.instances.borrow_mut();
         if connection.line.is_cut() {
             self.kept.connection.take();
-            // Whoever took it for a client has others to think of.
+            // The connection was closed like any client's. Publish again, unless the node is
+            // shutting down.
             let again = instances.values().filter(|_| !self.kept.is_over.get());
             return again.for_each(|looked| self.show(&looked.shown(), false));
         }
-        // Its silence says nothing.
+        // The idle timeout does not apply to this connection.
         connection.be_heard(now);
         let is_due = |it: &Looked| now.since(it.looked_at) >= limits::NACOS_LOOK_AT_EACH;
         let due = instances.iter_mut().filter(|(_, it)| is_due(it));
@@ -201,7 +205,7 @@ impl Nacos {
         let mut hosts: BTreeMap<IpAddr, usize> = BTreeMap::new();
         for (id, looked) in due {
             let Instance { ip, port, .. } = &looked.persistent.instance;
-            // Nobody waits for the name of a host here.
+            // Host names are not resolved, so such instances are not checked.
             let Ok(ip) = ip.parse() else {
                 continue;
             };
@@ -250,7 +254,7 @@ impl Nacos {
         }
     }
 
-    /// Publishes an instance, or takes it back, while others go on.
+    /// Publishes or unpublishes an instance without waiting for the result.
     fn show(self: &Rc<Self>, persistent: &Persistent, is_over: bool) {
         let Persistent { service, instance } = persistent;
         let connection = match self.keeper() {
@@ -277,12 +281,12 @@ impl Nacos {
         });
     }
 
-    /// The node ends: others will publish them.
+    /// Stops republishing, because the node is shutting down and others will take over.
     pub(super) fn let_go(&self) {
         self.kept.is_over.set(true);
     }
 
-    /// Whoever publishes them for this node.
+    /// The connection that publishes this node's persistent instances.
     fn keeper(self: &Rc<Self>) -> Result<Rc<Connection>, String> {
         let mut connection = self.kept.connection.borrow_mut();
         if let Some(known) = connection.as_ref() {
@@ -293,12 +297,13 @@ impl Nacos {
     }
 }
 
-/// Whether clients of Nacos store something there.
+/// Whether a stored value is a persistent instance or the settings of a Nacos service.
 pub(crate) fn is_of_nacos(id: &DataInfoId) -> bool {
     Persistent::is_stored_as(id) || Settings::service(id).is_some()
 }
 
-/// Whether a client at this address may have this stored there, or removed, beside what is stored already.
+/// Checks that `client` may store or remove this value: it is not blocked, and the storage limits
+/// hold.
 pub(crate) fn check(
     stored: &MetaState,
     client: IpAddr,

@@ -1,4 +1,4 @@
-//! Subscribers that hold no connection: they ask every few seconds, and are told of changes by datagram in between.
+//! Subscribers that poll over HTTP every few seconds and receive changes by UDP in between.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -18,16 +18,16 @@ use crate::session::gateway::{Connection, Endpoints, Heard};
 
 use super::Nacos;
 
-/// Longest word by which a client takes a datagram.
+/// The largest acknowledgement datagram.
 const ACKNOWLEDGEMENT_BYTES_MAX: usize = 256;
 
-/// By the address where each takes datagrams; its port is 0 if it takes none.
+/// The pollers by their UDP address. The port is 0 for those without UDP pushes.
 pub(super) type Askers = RefCell<BTreeMap<SocketAddr, Rc<Asker>>>;
 
 pub(super) struct Asker {
     connection: Rc<Connection>,
     asked_at: Cell<Instant>,
-    /// What it is told of.
+    /// The subscriptions whose changes are pushed by UDP.
     follows: RefCell<BTreeMap<(DataInfoId, Wanted), Followed>>,
 }
 
@@ -38,7 +38,7 @@ struct Followed {
 }
 
 impl Nacos {
-    /// A service as it is now. Whoever takes datagrams is told of each change for a while.
+    /// Returns the current list. With a UDP `port`, the client also receives changes for a while.
     pub(super) async fn poll(
         self: &Rc<Self>,
         ends: Endpoints,
@@ -85,7 +85,7 @@ impl Nacos {
         list
     }
 
-    /// Forgets what nobody asked for lately.
+    /// Removes the subscriptions and pollers that have not polled recently.
     pub(super) fn look_at_askers(&self, now: Instant) {
         let is_asked = |at: Instant| now.since(at) < limits::NACOS_ASKED_MAX;
         self.askers.borrow_mut().retain(|_, asker| {
@@ -110,7 +110,7 @@ impl Nacos {
         });
     }
 
-    /// Whether there is room for one more who is told by datagram; each takes descriptors.
+    /// Whether the limits allow UDP pushes to this address. Each such poller uses file descriptors.
     fn may_tell(&self, peer: SocketAddr) -> bool {
         let askers = self.askers.borrow();
         let of_address = SocketAddr::new(peer.ip(), 1)..=SocketAddr::new(peer.ip(), u16::MAX);
@@ -126,7 +126,8 @@ impl Nacos {
         if let Some(known) = known.filter(|it| !it.connection.line.is_cut()) {
             return Ok(Rc::clone(known));
         }
-        // Datagrams go nowhere but to the address that asks: nobody can have them sent to others.
+        // Datagrams go only to the requester's IP address, so a client cannot direct them at other
+        // hosts.
         let datagrams = (peer.port() != 0).then(|| Datagrams::between(local.ip(), peer));
         let datagrams = datagrams.transpose().map_err(|error| error.to_string())?;
         let nacos = Rc::clone(self);
@@ -142,7 +143,7 @@ impl Nacos {
         Ok(asker)
     }
 
-    /// Hears what a client without a connection takes of what it is told, until it is forgotten.
+    /// Receives a poller's UDP acknowledgements until its connection ends.
     async fn attend(&self, visitor: &Rc<Connection>) -> EndedBy {
         let datagrams = visitor.datagrams.borrow().clone();
         let mut answer = [0; ACKNOWLEDGEMENT_BYTES_MAX];
@@ -161,7 +162,7 @@ impl Nacos {
                             .note(visitor, Heard::Acknowledged { number, is_taken });
                     }
                 }
-                // Nobody is there any more who takes datagrams.
+                // The client's UDP port is closed.
                 Ok(Err(_)) => return EndedBy::Peer,
                 Err(ended_by) => return ended_by,
             }

@@ -1,5 +1,7 @@
-//! Who Nacos clients are, and whether they may do what they ask: a user is an access key, its password the secret, and the token that both give is shown
-//! with each request.
+//! Authentication and authorization of Nacos requests.
+//!
+//! A Nacos user is an access key, and the password is its secret. Logging in returns a token, which
+//! the client sends with each request.
 
 use hyper::StatusCode;
 use rollcall_core::auth::Right;
@@ -13,11 +15,11 @@ use crate::session::gateway::{Connection, Refused};
 
 use super::Nacos;
 
-/// The number for what somebody may not do.
+/// The Nacos error code for a denied request.
 const FORBIDDEN: u16 = 403;
 
 impl Nacos {
-    /// Whether somebody may do this with a service; says why not.
+    /// Checks a permission on a service. The error is the message for the client.
     fn judge(&self, who: Option<&str>, right: Right, service: &Service) -> Result<(), String> {
         if self.gateway.keys().borrow().are_none() {
             return Ok(());
@@ -26,7 +28,7 @@ impl Nacos {
         self.gateway.judge_id(who, right, &id)
     }
 
-    /// Whether a client may have what it asks. It shows with each request by whose key it comes.
+    /// Authenticates a gRPC call by its token, and checks its permission.
     pub(super) fn allow_call(&self, connection: &Connection, asked: &Asked) -> Result<(), Answer> {
         let keys = self.gateway.keys().borrow();
         if let Some(token) = &asked.token
@@ -56,7 +58,7 @@ impl Nacos {
         judged.map_err(|why| Refused(StatusCode::FORBIDDEN, why))
     }
 
-    /// What shows for a while that somebody knew a password.
+    /// Exchanges a user name and a password for a token that expires.
     pub(super) fn log_in(&self, form: &Form) -> Result<String, Refused> {
         let keys = self.gateway.keys().borrow();
         if keys.are_none() {
@@ -70,7 +72,8 @@ impl Nacos {
     }
 }
 
-/// The permission that a request needs, and the service it applies to. Service names are not secret, so listing them needs none.
+/// The permission that a request needs, and the service it applies to. Service names are not
+/// secret, so listing them needs none.
 fn required_permission(request: &Request) -> Option<(Right, &Service)> {
     match request {
         Request::Publish { service, .. } => Some((Right::Publish, service)),

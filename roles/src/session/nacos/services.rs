@@ -1,4 +1,7 @@
-//! What clients set of a service as a whole: it is stored with what operators set, and told with the service's next list, which goes out at once.
+//! Service settings: protection threshold, metadata and health checks.
+//!
+//! They are stored in the replicated meta state. A change causes the service's list to be pushed
+//! again.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -15,13 +18,13 @@ use serde::Deserialize;
 use super::Nacos;
 
 impl Nacos {
-    /// What is set of a service; nothing if nobody has set something.
+    /// The settings of a service, or `None` if none are stored.
     pub(super) fn settings_of(&self, service: &Service) -> Option<Settings> {
         let service = service.data_info_id(&mut self.gateway.names.borrow_mut());
         self.settings.borrow().get(&service).cloned()
     }
 
-    /// How it is found out whether a persistent instance lives.
+    /// The health check for a persistent instance.
     pub(super) fn check_of(&self, persistent: &Persistent) -> Check {
         let settings = self.settings_of(&persistent.service);
         let checks = settings.map_or_else(BTreeMap::new, |settings| settings.checks);
@@ -29,7 +32,7 @@ impl Nacos {
         check.cloned().unwrap_or_default()
     }
 
-    /// What is set of a service may be another.
+    /// Reloads the settings of a service.
     pub(super) fn follow_settings(&self, service: DataInfoId, stored: &MetaState) {
         let held = stored.provided(&Settings::id(&service));
         let mut all = self.settings.borrow_mut();
@@ -39,12 +42,13 @@ impl Nacos {
         }
     }
 
-    /// Has the list of a service go out again, when all nodes know what was set.
+    /// Schedules a new push of a service's list, after a delay in which all nodes learn its
+    /// settings.
     pub(crate) fn renew_later(self: &Rc<Self>, service: DataInfoId) {
         let nacos = Rc::clone(self);
         rt::spawn(async move {
             rt::sleep(limits::NACOS_SETTINGS_KNOWN_AFTER).await;
-            // Bounded by what is stored, which is bounded.
+            // Bounded by the stored settings, which are limited.
             nacos.renewed.borrow_mut().push(service);
             nacos.gateway.ringer.ring_if_asleep();
         });
@@ -55,13 +59,13 @@ impl Nacos {
         !self.renewed.borrow().is_empty()
     }
 
-    /// The services whose lists are to go out again.
+    /// Takes the services whose lists must be pushed again.
     pub(crate) fn take_renewed(&self) -> Vec<DataInfoId> {
         self.renewed.take()
     }
 }
 
-/// What is set of a service, changed as the parameters say.
+/// Applies the form's changes to `settings`.
 pub(super) fn changed(mut settings: Settings, form: &Form) -> Result<Settings, String> {
     if let Some(threshold) = form.value("protectThreshold") {
         let number = threshold.parse().ok();
@@ -80,7 +84,7 @@ pub(super) fn changed(mut settings: Settings, form: &Form) -> Result<Settings, S
     Ok(settings)
 }
 
-/// As clients write it: `{"type":"HTTP","path":"/health"}`.
+/// Parses a `healthChecker` parameter, such as `{"type":"HTTP","path":"/health"}`.
 fn check(text: &str) -> Result<Check, String> {
     #[derive(Deserialize)]
     struct Checker {
@@ -135,7 +139,7 @@ mod tests {
             ("protectThreshold", "NaN"),
             ("metadata", "{"),
             ("healthChecker", r#"{"type":"MYSQL"}"#),
-            // It would say more than one line.
+            // This path would inject a header line.
             (
                 "healthChecker",
                 r#"{"type":"HTTP","path":"/ HTTP/1.0\r\nX: y"}"#,
