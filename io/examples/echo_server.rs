@@ -1,6 +1,8 @@
-//! An echo server with everything a process of the product has: data cores, lanes, a control executor, signals.
+//! An echo server with the structure of a real node: data cores, the mesh, a control executor and
+//! signals.
 //!
-//! Shows the loop of a core. Start it with a port, a number of cores and `ring` or `plain`.
+//! It shows the event loop of a core. The arguments are a port, a number of cores, and `ring` or
+//! `plain`.
 
 use std::env;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -20,7 +22,7 @@ use rollcall_io::net::{
 use rollcall_io::probe::probe;
 use rollcall_io::signal::Signals;
 
-/// Frames of a length in four bytes and a payload.
+/// Frames with a four-byte length prefix.
 struct Lengths;
 
 impl Framing for Lengths {
@@ -59,7 +61,7 @@ impl Service<Lengths> for Echo {
     fn closed(&mut self, _: ConnectId, _: EndedBy) {}
 }
 
-/// What goes over the lanes.
+/// The messages sent over the mesh.
 enum Message {
     Stop,
     Stopped { connections: usize },
@@ -71,7 +73,8 @@ async fn drive(mut bell: Bell, mut net: Net<Lengths>, mut mesh: Mesh<Message>) {
         let now = Clock::now();
         let mut worked = net.poll(now, &mut Echo);
         worked |= mesh.receive(|_, message| is_running &= !matches!(message, Message::Stop));
-        // Here the machines' time-outs are handled and their effects performed: `net.out(id)`, `mesh.send(place, message)`.
+        // A real core handles timers and performs effects here, with `net.out(id)` and
+        // `mesh.send(address, message)`.
         if !is_running {
             mesh.send(
                 Place::Control,

@@ -1,9 +1,10 @@
-//! What the control groups of this process leave of the host, from its own group up to the root.
+//! Reads the resource limits of this process's cgroups, from its own group up to the root.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The least that any group on the way allows. `v2` and `v1` read a group's folder; the latter is one of `controller`.
+/// The lowest limit of any group up to the root. `v2` and `v1` read it from a group's directory;
+/// `v1` is called for the hierarchy of `controller`.
 pub(crate) fn least<T: Ord>(
     controller: &str,
     v2: fn(&Path) -> Option<T>,
@@ -21,7 +22,8 @@ pub(crate) fn least<T: Ord>(
     groups.lines().filter_map(of_group).min()
 }
 
-/// The mount, the path in it, and whether it is the unified hierarchy, of a line such as `0::/system.slice`.
+/// Parses a line such as `0::/system.slice` into the mount point, the path below it, and whether
+/// the hierarchy is v2.
 fn folder<'a>(line: &'a str, controller: &str) -> Option<(PathBuf, &'a Path, bool)> {
     let mut fields = line.splitn(3, ':').skip(1);
     let (controllers, group) = (fields.next()?, fields.next()?);

@@ -1,4 +1,4 @@
-//! The only place that reads a clock: machines are told the time, and here is where it comes from.
+//! The host's clocks. State machines never read a clock; their drivers pass in the time from here.
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,9 +9,10 @@ use rollcall_core::machine::{Instant, Now};
 
 use crate::sys;
 
-/// When this process first asked; the start of its monotonic time. One second ahead, so that no deadline lies before zero.
+/// The time of this process's first reading. Monotonic time starts there at one second, so that no
+/// deadline is negative.
 static START: LazyLock<Duration> = LazyLock::new(sys::time_since_boot);
-/// The last stamp given.
+/// The last stamp issued.
 static LAST_STAMP: AtomicU64 = AtomicU64::new(0);
 /// Low bits of a stamp that count within one millisecond.
 const STAMP_COUNTER_BITS: u32 = 16;
@@ -21,7 +22,7 @@ const STAMP_COUNTER_BITS: u32 = 16;
 pub struct Clock;
 
 impl Clock {
-    /// Both clocks. Monotonic time is the same on all cores of this process.
+    /// Reads both clocks. Monotonic time is the same on all cores of this process.
     pub fn now() -> Now {
         Now {
             monotonic: Self::monotonic(),
@@ -29,7 +30,7 @@ impl Clock {
         }
     }
 
-    /// The clock that never goes back, and goes on while the machine sleeps.
+    /// Monotonic time. It keeps advancing while the machine is suspended.
     pub fn monotonic() -> Instant {
         let start = *START;
         let nanoseconds = sys::time_since_boot().saturating_sub(start).as_nanos();
@@ -40,13 +41,14 @@ impl Clock {
         )
     }
 
-    /// How long the thread that asks has had a CPU.
+    /// The CPU time of the calling thread.
     pub fn on_cpu() -> Duration {
         sys::time_on_cpu()
     }
 
-    /// The next connection stamp: milliseconds since 1970 and a counter, larger than every stamp before in this process,
-    /// whatever the host's clock does. On one host, later processes stamp higher as long as that clock does not go back.
+    /// The next connection stamp: Unix milliseconds and a counter. It exceeds every earlier stamp
+    /// of this process, even if the wall clock jumps. A later process on the same host issues
+    /// higher stamps unless the wall clock went back.
     pub fn stamp() -> u64 {
         let floor = wall_ms() << STAMP_COUNTER_BITS;
         let next = |last: u64| Some(floor.max(last + 1));
@@ -56,18 +58,19 @@ impl Clock {
         floor.max(last + 1)
     }
 
-    /// What a connection was stamped that long ago, about.
+    /// The approximate stamp of a connection opened `ago`.
     pub fn stamp_of(ago: Duration) -> u64 {
         let ago = u64::try_from(ago.as_millis()).unwrap_or(u64::MAX);
         wall_ms().saturating_sub(ago) << STAMP_COUNTER_BITS
     }
 
-    /// The highest stamp that was given, or heard of, so far.
+    /// The highest stamp issued or observed so far.
     pub fn highest_stamp() -> u64 {
         LAST_STAMP.load(Ordering::Relaxed)
     }
 
-    /// Has stamps from now on be higher than one of another node, unless that one is from further ahead than nodes may be apart.
+    /// Makes future stamps exceed another node's `stamp`, unless it is further ahead than the
+    /// allowed clock skew.
     pub fn hear_stamp(stamp: u64) {
         let apart = u64::try_from(limits::LINK_CLOCKS_APART_MAX.as_millis()).unwrap_or(u64::MAX);
         if stamp >> STAMP_COUNTER_BITS <= wall_ms().saturating_add(apart) {
@@ -76,25 +79,27 @@ impl Clock {
     }
 }
 
-/// The time of one core, which stands still while the core does: stopped by a signal, with its machine paused or asleep, or left
-/// without a CPU. So nothing that was awaited is late because this core did not look.
+/// A core's clock, which stops while the core stalls: stopped by a signal, on a paused or suspended
+/// machine, or starved of CPU. A timeout therefore never expires merely because this core was not
+/// running.
 #[derive(Debug, Default)]
 pub struct CoreClock {
     ticked_at: Option<Instant>,
     stood_still: Duration,
 }
 
-/// What a core finds when it looks at its clock.
+/// One reading of a [`CoreClock`].
 #[derive(Clone, Copy, Debug)]
 pub struct Tick {
     /// The time of this core.
     pub now: Now,
-    /// How long the core stood still since its last tick, if that was for long.
+    /// The length of the stall since the previous tick, if there was one.
     pub stood_still: Option<Duration>,
 }
 
 impl CoreClock {
-    /// The time of a turn. A core takes a turn once a second at least, so a longer pause is a standstill.
+    /// Reads the time for one turn. A core takes a turn at least once a second, so a longer gap
+    /// counts as a stall.
     pub fn tick(&mut self) -> Tick {
         let (monotonic, stood_still) = self.tick_at(Clock::monotonic());
         let wall_ms = wall_ms();

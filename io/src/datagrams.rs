@@ -1,4 +1,4 @@
-//! Datagrams between a port of ours and one peer.
+//! A UDP socket connected to one peer.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -7,16 +7,16 @@ use socket2::SockRef;
 
 use crate::runtime;
 
-/// The way to one peer, and back from nobody else.
+/// Sends datagrams to one peer, and receives only from that peer.
 #[derive(Debug)]
 pub struct Datagrams {
     socket: UdpSocket,
-    /// The same socket, for waiting.
+    /// The same socket, registered with the runtime.
     incoming: runtime::UdpSocket,
 }
 
 impl Datagrams {
-    /// From a free port of this address to that peer.
+    /// Binds a free port on `local` and connects it to `peer`.
     pub fn between(local: IpAddr, peer: SocketAddr) -> io::Result<Self> {
         let socket = UdpSocket::bind((local, 0))?;
         socket.connect(peer)?;
@@ -24,12 +24,12 @@ impl Datagrams {
         Ok(Self { socket, incoming })
     }
 
-    /// Sends one if the kernel takes it at once.
+    /// Sends a datagram without blocking.
     pub fn send(&self, datagram: &[u8]) -> io::Result<usize> {
         SockRef::from(&self.socket).send_with_flags(datagram, libc::MSG_DONTWAIT)
     }
 
-    /// The next one that comes, as much of it as there is room for; an error once the peer takes none.
+    /// Receives the next datagram, truncated to fit `into`. Fails if the peer's port is closed.
     pub async fn receive<'a>(&self, into: &'a mut [u8]) -> io::Result<&'a [u8]> {
         let len = self.incoming.recv(into).await?;
         Ok(&into[..len])

@@ -1,7 +1,7 @@
-//! A port where anybody asks by datagram, or by a connection where the answer is too long for one.
+//! UDP request server with TCP fallback for large responses.
 //!
-//! Datagrams are taken and answered in batches by whoever takes turns, with two calls of the kernel for each: what makes one of them cheap. While
-//! there are none, a look costs no call.
+//! The core's event loop receives and answers datagrams in batches, with two system calls per
+//! batch, which keeps each request cheap. Polling an idle server makes no system call.
 
 mod batch;
 mod streams;
@@ -18,16 +18,16 @@ use batch::Batch;
 pub use batch::Asker;
 pub use streams::{Answers, Streams};
 
-/// The sockets of one core at such a port.
+/// One core's sockets for a port.
 #[derive(Debug, Default)]
 pub struct Sockets {
-    /// Where datagrams come.
+    /// The UDP sockets.
     pub datagrams: Vec<UdpSocket>,
-    /// Where connections come.
+    /// The TCP listeners.
     pub streams: Vec<TcpListener>,
 }
 
-/// The datagrams of a core.
+/// The UDP server of one core.
 pub struct Desk {
     sockets: Vec<UdpSocket>,
     alarm: Alarm,
@@ -35,7 +35,7 @@ pub struct Desk {
 }
 
 impl Desk {
-    /// Takes what comes to these sockets. Whoever asks while the core sleeps rings.
+    /// Serves `sockets`. A request wakes the core if it sleeps.
     pub fn new(sockets: Vec<UdpSocket>, ringer: &Ringer) -> io::Result<Self> {
         let readiness = Epoll::new()?;
         for (index, socket) in sockets.iter().enumerate() {
@@ -49,7 +49,8 @@ impl Desk {
         })
     }
 
-    /// Hands on the questions that are there, up to a bound, each with room for its answer, and sends what was written. Says how many there were.
+    /// Receives one batch per socket, calls the handler with each request and a response buffer,
+    /// and sends the responses. Returns the number of requests.
     pub fn serve(&mut self, mut answer: impl FnMut(&Asker, &[u8], &mut Vec<u8>)) -> usize {
         self.alarm.acknowledge();
         if self.alarm.is_armed() {
@@ -68,12 +69,12 @@ impl Desk {
         taken
     }
 
-    /// Answers a question that was handed on before. What the kernel does not take at once is lost, as datagrams may be.
+    /// Sends a deferred response. It is dropped if the kernel cannot take it at once.
     pub fn answer(&self, asker: &Asker, answer: &[u8]) {
         batch::send_one(&self.sockets[asker.socket()], asker, answer);
     }
 
-    /// Makes the next question ring the core's bell. False if there is one.
+    /// Returns whether the core may sleep, which it may if the next request will wake it.
     pub fn prepare_sleep(&mut self) -> bool {
         self.alarm.acknowledge();
         self.alarm.is_armed()

@@ -1,4 +1,5 @@
-//! The executors of a process: one pinned data core per CPU it may use, one control executor beside them, and one more where meta is run.
+//! The executors of a process: one pinned data core per usable CPU, a control executor, and one for
+//! Raft on meta nodes.
 
 mod bell;
 mod cpus;
@@ -24,50 +25,51 @@ pub use mailbox::Mailbox;
 use crate::{probe, sys};
 
 thread_local! {
-    /// Blocking work runs on threads of its own; its panics are results and end nothing.
+    /// False on threads for blocking work, whose panics become results and do not abort the
+    /// process.
     static IS_EXECUTOR: Cell<bool> = const { Cell::new(false) };
 }
 
-/// A data core that was planned: who it is and where it runs.
+/// A planned data core: its id and the CPU it runs on.
 #[derive(Clone, Debug)]
 pub struct Seat {
-    /// Its number.
+    /// The core's id.
     pub core: CoreId,
-    /// The CPU it is pinned to. None where a quota leaves less than all CPUs: pinned to the first ones, the nodes of one host would share
-    /// those and leave the others idle.
+    /// The CPU to pin it to. `None` if a quota allows fewer than all CPUs: pinned, all nodes of a
+    /// host would share the first CPUs and leave the others idle.
     pub cpu: Option<usize>,
-    /// Whether other cores of this node work on the same.
+    /// Whether this node has more cores than CPUs.
     pub shares_cpu: bool,
-    /// Wakes it.
+    /// Wakes the core.
     pub ringer: Ringer,
 }
 
 /// Why an executor did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The kernel gave no descriptor.
+    /// The wake-up descriptor could not be created.
     #[error("cannot create a wake-up descriptor: {0}; raise the limit of open files")]
     Descriptor(io::Error),
     /// No CPU is known to be usable.
     #[error("no usable CPU: check the CPU affinity of this process")]
     NoCpu,
-    /// More cores than can be numbered.
+    /// More cores than a core id can represent.
     #[error("{cores} cores: at most {max} are possible", max = u16::MAX)]
     TooManyCores {
-        /// How many were asked for.
+        /// The requested number.
         cores: usize,
     },
-    /// The runtime refused.
+    /// The runtime failed to start.
     #[error("executor {name} did not start: {reason}")]
     Runtime {
         /// Name of the executor.
         name: String,
-        /// What it said.
+        /// The runtime's error message.
         reason: String,
     },
 }
 
-/// Seats for `cores` data cores on `cpus`; more cores than CPUs share them in turn. Without a number: as many as the CPUs carry.
+/// Assigns `cores` data cores to `cpus` round-robin. The default is one core per usable CPU.
 pub fn plan_cores(cores: Option<usize>, cpus: &Cpus) -> Result<Vec<Seat>, StartError> {
     if cpus.allowed.is_empty() {
         return Err(StartError::NoCpu);
@@ -93,7 +95,7 @@ pub fn runtime_name() -> &'static str {
     probe::selected().name()
 }
 
-/// A CPU that none of so many data cores has, for an executor beside them.
+/// A CPU that none of the `cores` data cores uses, for an auxiliary executor.
 pub fn spare_cpu(cores: usize, cpus: &Cpus) -> Option<usize> {
     match cpus.quota {
         None => cpus.allowed.get(cores).copied(),
@@ -101,7 +103,7 @@ pub fn spare_cpu(cores: usize, cpus: &Cpus) -> Option<usize> {
     }
 }
 
-/// A data core, or an executor beside them, that runs.
+/// The thread of a running data core or auxiliary executor.
 pub struct RunningCore(thread::JoinHandle<()>);
 
 impl RunningCore {
@@ -128,7 +130,8 @@ where
     })
 }
 
-/// Starts an executor beside the data cores and control, for what must not wait for either. It is pinned where a CPU is to spare.
+/// Starts an auxiliary executor, for work that must not wait for the data cores or the control
+/// executor. It is pinned if `cpu` is given.
 pub fn start_beside<M, T>(
     name: &str,
     cpu: Option<usize>,
@@ -202,8 +205,9 @@ fn refused(name: &str, reason: &dyn fmt::Display) -> StartError {
     }
 }
 
-/// What must happen first in `main`, while the process has one thread: memory barriers are registered, and a panic
-/// on any executor ends the process, as its peers would wait for it for ever.
+/// Call this first in `main`, while the process has one thread. It registers for memory barriers,
+/// and makes a panic on any executor abort the process, because the other executors would wait for
+/// it forever.
 pub fn prepare_process() {
     sys::register_membarrier();
     let usual = panic::take_hook();

@@ -1,10 +1,12 @@
-//! Files of a core, on a disk that it never waits for.
+//! Non-blocking file I/O for a core.
 //!
-//! A core begins an operation, goes on with its turn, and finds its end in a later one. There is one operation per lane at a time. Writes
-//! and syncs of [`Lane::Turn`], which pushes wait for, go through a ring or a thread of their own; all else is done by the executor's thread for
-//! blocking work, where a sync may take seconds and delays nobody.
+//! A core starts an operation and collects its result in a later turn. Each disk queue has one
+//! operation at a time. Writes and syncs of [`Lane::Turn`], which pushes wait for, use their own
+//! ring or thread. Everything else runs on the executor's blocking thread, where a sync may take
+//! seconds without delaying clients.
 //!
-//! Before a core serves, [`Folder`] reads what is there; [`DataDirectory`] keeps other processes out.
+//! Before a core serves, [`Folder`] reads the existing files. [`DataDirectory`] locks other
+//! processes out.
 
 mod blocking;
 mod error;
@@ -42,54 +44,56 @@ use ring::FileRing;
 use steps::{Ended, Steps};
 use thread::FileThread;
 
-/// A file that has grown so far grows on, and has room set aside in large pieces: page by page that takes as long as the writes.
+/// Beyond this size a file is preallocated in large extents, because allocating page by page takes
+/// as long as the writes.
 const ALLOCATED_FROM: u64 = 1 << 20;
 
 /// The files of one shard. Lives on its core's executor.
 pub struct Directory {
     folder: Folder,
     itself: Arc<OsFile>,
-    /// So many bytes ahead of what is written room is set aside.
+    /// How many bytes to preallocate beyond a write.
     ahead: u64,
     open: BTreeMap<File, Arc<OpenFile>>,
     steps: Box<dyn Steps>,
     /// The operation that `steps` works on.
     in_steps: Option<InSteps>,
-    /// What the blocking thread does for each lane, or has done.
+    /// The state of each queue's operation on the blocking thread.
     beside: [Rc<RefCell<Beside>>; 2],
     ringer: Ringer,
 }
 
-/// An operation that has ended.
+/// A completed operation.
 #[derive(Debug)]
 pub struct Finished {
-    /// Whose it was.
+    /// The queue that it was started on.
     pub lane: Lane,
-    /// How it ended. Of a write that failed, a part may be in the file.
+    /// The outcome. A failed write may have been partly applied.
     pub result: Result<(), DiskError>,
-    /// The bytes that were to be written, for reuse. Empty for operations that have none.
+    /// The write's buffer, for reuse. Empty for operations without one.
     pub buffer: Vec<u8>,
-    /// How long it took, from its beginning until it was taken up.
+    /// The time from its start until its result was collected.
     pub took: Duration,
 }
 
 /// A file that stays open until it is removed.
 struct OpenFile {
     file: Arc<OsFile>,
-    /// Its entry in the directory is on the medium. Not known of a file that was there before.
+    /// Whether its directory entry is known to be fsynced. False at first, even for an existing
+    /// file.
     is_listed: AtomicBool,
-    /// Up to here room is set aside; far away if it cannot be.
+    /// The end of the preallocated space, or `u64::MAX` if preallocation failed.
     allocated: AtomicU64,
 }
 
-/// A write or sync that is being done step by step.
+/// A write or sync in progress, one system call at a time.
 struct InSteps {
     begun: Instant,
     file: File,
     doing: Doing,
-    /// While the kernel has none of them.
+    /// The data to write. Empty while a step owns the buffer.
     bytes: Vec<u8>,
-    /// Not closed before the kernel is done with it, whatever else happens to the file.
+    /// Keeps the file open until the kernel is done with it, even if it is removed.
     held: Option<Arc<OpenFile>>,
 }
 
@@ -135,8 +139,9 @@ impl InSteps {
 }
 
 impl Directory {
-    /// Opens the directory, which is made if it is not there. What ends rings `ringer`. For files of more than a megabyte room is set
-    /// aside for so many bytes ahead. Blocks, so call it before the core serves, and on the core's thread.
+    /// Opens the directory, creating it if needed. Completions wake the core. Files over 1 MiB are
+    /// preallocated `ahead` bytes beyond a write. Blocks, so call it on the core's thread before
+    /// the core serves.
     pub fn open(path: &Path, ringer: &Ringer, ahead: u64) -> Result<Self, DiskError> {
         let folder = Folder::new(path);
         folder.make()?;
@@ -158,7 +163,7 @@ impl Directory {
         })
     }
 
-    /// Begins an operation. Its end is in [`Self::finished`]. One per lane at a time.
+    /// Starts an operation, whose result [`Self::finished`] returns. The queue must be idle.
     pub fn begin(&mut self, lane: Lane, operation: Operation) {
         let is_idle = matches!(*self.beside[lane as usize].borrow(), Beside::Idle);
         assert!(
@@ -178,14 +183,14 @@ impl Directory {
         }
     }
 
-    /// What has ended since it was asked last.
+    /// The operations completed since the last call.
     pub fn finished(&mut self) -> impl Iterator<Item = Finished> + use<> {
         let in_steps = self.poll_steps();
         let [turn, background] = [Lane::Turn, Lane::Background].map(|lane| self.poll_beside(lane));
         [in_steps, turn, background].into_iter().flatten()
     }
 
-    /// Makes whatever ends from here on ring the bell. False if something already has.
+    /// Makes the next completion wake the core. Returns false if one is already waiting.
     pub fn prepare_sleep(&mut self) -> bool {
         let has_ended = |beside: &RefCell<Beside>| matches!(*beside.borrow(), Beside::Ended(..));
         !self.beside.iter().any(|beside| has_ended(beside)) && self.steps.prepare_sleep()
@@ -232,7 +237,7 @@ impl Directory {
         }
     }
 
-    /// Takes up the end of a step; true if it was the last.
+    /// Handles the result of a step. Returns whether it was the last.
     fn is_done(&mut self, now: &mut InSteps, ended: Ended) -> io::Result<bool> {
         match ended {
             Ended::Opened(file) => {
@@ -241,7 +246,8 @@ impl Directory {
             }
             Ended::Allocated(result) => {
                 if let (Doing::Write { at, .. }, Some(open)) = (&now.doing, &now.held) {
-                    // A write says itself if there is no room; and not every file system can set it aside.
+                    // A failure is ignored: the write reports a full disk itself, and not every
+                    // file system can preallocate.
                     let end = at + now.bytes.len() as u64 + self.ahead;
                     let end = result.map_or(u64::MAX, |()| end);
                     open.allocated.store(end, Relaxed);

@@ -1,7 +1,8 @@
-//! gRPC without TLS on a data core, over the same network table as all its clients: a connection stays on the core that accepted it, sends once a
-//! turn whatever was said to it, and holds no buffer while it is idle.
+//! A gRPC server on a data core, built on the same connection table as Bolt. A connection stays on
+//! the core that accepted it, sends once per turn, and holds no buffer while idle.
 //!
-//! Its questions are tasks; their answers, and what the service wants to say by itself, wait at its [`Line`] until the core sends.
+//! Requests run as tasks. Their responses, and the messages that the service pushes, wait in the
+//! connection's [`Line`] until the core flushes.
 
 mod line;
 
@@ -35,32 +36,32 @@ use crate::tls::Shown;
 pub use line::Line;
 use line::{Agenda, Word};
 
-/// Who answers the clients of a core.
+/// Handles the gRPC clients of a core.
 pub trait Service: 'static {
-    /// What it knows of a connection.
+    /// The service's state for one connection.
     type Connection: 'static;
 
-    /// A client connected; what it is to be told goes to its line.
+    /// A client connected. Messages for it go to the given queue.
     fn opened(&self, peer: SocketAddr, local: SocketAddr, line: Rc<Line>) -> Rc<Self::Connection>;
-    /// It has shown a certificate.
+    /// The client presented a certificate.
     fn introduced(&self, _connection: &Self::Connection, _shown: &Shown) {}
-    /// Answers a question.
+    /// Answers a unary request.
     fn answer(
         self: Rc<Self>,
         connection: Rc<Self::Connection>,
         message: Bytes,
     ) -> impl Future<Output = Message>;
-    /// A client says something on its stream.
+    /// The client sent a message on its stream.
     fn heard(&self, connection: &Self::Connection, message: &[u8]);
-    /// What was said under this number has left.
+    /// The message tagged with `number` has been sent.
     fn sent(&self, connection: &Self::Connection, number: u32);
-    /// A line that was full has room again.
+    /// A send queue that was full has room again.
     fn has_room(&self, connection: &Self::Connection);
     /// A connection ended.
     fn closed(&self, connection: &Self::Connection, ended_by: EndedBy);
 }
 
-/// HTTP/2 as a way to cut bytes into frames.
+/// HTTP/2 framing.
 struct Frames;
 
 impl Framing for Frames {
@@ -74,7 +75,7 @@ impl Framing for Frames {
     }
 }
 
-/// The clients of a core. Whoever runs the core has it take up what came, and send.
+/// The gRPC server of one core. The core's event loop polls and flushes it.
 pub struct Server<S: Service> {
     net: Net<Frames>,
     clients: Clients<S>,
@@ -82,10 +83,10 @@ pub struct Server<S: Service> {
 
 struct Clients<S: Service> {
     service: Rc<S>,
-    /// By the slots of the network table.
+    /// Indexed by the slot in the connection table.
     open: Vec<Option<Box<Client<S>>>>,
     agenda: Rc<Agenda>,
-    /// Bytes of messages that they have begun.
+    /// The total bytes of partly received messages.
     begun: Rc<Cell<usize>>,
     now: Instant,
 }
@@ -98,7 +99,7 @@ struct Client<S: Service> {
 }
 
 impl<S: Service> Server<S> {
-    /// Accepts from the first poll on.
+    /// Creates a server that accepts from the first poll on.
     pub fn new(
         core: CoreId,
         listeners: Vec<TcpListener>,
@@ -120,19 +121,19 @@ impl<S: Service> Server<S> {
         })
     }
 
-    /// Serves a client that connected where HTTP/1.1 is spoken, too.
+    /// Takes over a connection that was accepted on an HTTP/1.1 port.
     pub fn take_over(&mut self, connection: Http2) {
         let Http2 { socket, unread } = connection;
         self.net.adopt(socket, &unread, &mut self.clients);
     }
 
-    /// Takes up what came. False if nothing did.
+    /// Handles pending input. Returns false if there was none.
     pub fn poll(&mut self, now: Now) -> bool {
         self.clients.now = now.monotonic;
         self.net.poll(now, &mut self.clients)
     }
 
-    /// Sends what was said to clients, and ends the connections that were cut.
+    /// Sends the queued messages, and closes the connections marked for closing.
     pub fn flush(&mut self) {
         let Self { net, clients } = self;
         let (service, now) = (Rc::clone(&clients.service), clients.now);
@@ -151,7 +152,7 @@ impl<S: Service> Server<S> {
         net.flush();
     }
 
-    /// Ends calls that take too long.
+    /// Ends calls that have timed out.
     pub fn look(&mut self, now: Instant) {
         let Self { net, clients } = self;
         for client in clients.open.iter_mut().flatten() {
@@ -164,12 +165,12 @@ impl<S: Service> Server<S> {
         }
     }
 
-    /// Accepts nobody any more; connections stay.
+    /// Stops accepting. Open connections stay open.
     pub fn stop_accepting(&mut self) {
         self.net.stop_accepting();
     }
 
-    /// Nobody's silence counts that this core could not hear.
+    /// Resets the idle timers after a stall, during which this core could not receive.
     pub fn stood_still(&mut self, now: Now) {
         self.net.stood_still(now);
     }
@@ -201,7 +202,7 @@ impl<S: Service> Clients<S> {
 }
 
 impl<S: Service> Client<S> {
-    /// Takes up what waits at its line.
+    /// Moves the queued messages into the HTTP/2 state.
     fn take_up(&mut self, now: Instant) {
         for word in self.line.take() {
             match word {
@@ -234,7 +235,7 @@ impl<S: Service> Client<S> {
     }
 }
 
-/// What leaves for a client.
+/// Writes a client's HTTP/2 output to its connection.
 struct Way<'a> {
     out: &'a mut Outgoing,
     line: &'a Line,
@@ -305,7 +306,8 @@ impl<S: Service> net::Service<Frames> for Clients<S> {
             Heard::Asked { call, message } => {
                 let (service, line) = (Rc::clone(&service), Rc::clone(line));
                 let mut answer = Box::pin(service.answer(Rc::clone(connection), message));
-                // Most of what is asked is passed on, or even answered, by that alone: in this turn, not when tasks have theirs.
+                // The first poll forwards or even answers most requests, so do it in this turn
+                // instead of waiting for the task to run.
                 match answer
                     .as_mut()
                     .poll(&mut Context::from_waker(Waker::noop()))
@@ -324,7 +326,7 @@ impl<S: Service> net::Service<Frames> for Clients<S> {
             return Flow::Close(EndedBy::Us(Reason::BadFrame));
         }
         if is_over {
-            // Nobody can be told anything without it.
+            // The server cannot push anything without the client's stream.
             return Flow::Close(EndedBy::Peer);
         }
         if conversation.owes() {

@@ -1,4 +1,4 @@
-//! What tells this boot of the machine, and this life of the process, from every other; and how much memory there is.
+//! Facts about the host: its boot id, memory, randomness and clock state.
 
 use std::fs;
 use std::hash::{BuildHasher, RandomState};
@@ -6,10 +6,11 @@ use std::path::Path;
 
 use crate::cgroup;
 
-/// A new one with every boot.
+/// The kernel generates a new id at each boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
-/// Equal in two processes only if the machine did not go down between them. Where the kernel does not say, no two are equal.
+/// Equal in two processes only if the machine did not reboot between them. Random if the kernel
+/// provides none.
 pub fn boot_id() -> [u8; 16] {
     let said = fs::read_to_string(BOOT_ID).ok();
     let id = said.and_then(|text| u128::from_str_radix(&text.trim().replace('-', ""), 16).ok());
@@ -17,7 +18,7 @@ pub fn boot_id() -> [u8; 16] {
     id.unwrap_or_else(unknown).to_be_bytes()
 }
 
-/// Bytes of memory that this process may use: what its control groups allow, or else what the machine has.
+/// The memory this process may use: the lower of its cgroup limit and the machine's total.
 pub fn memory_bytes() -> Option<u64> {
     let machine = fs::read_to_string("/proc/meminfo")
         .ok()
@@ -30,41 +31,41 @@ pub fn memory_bytes() -> Option<u64> {
     [machine, of_groups].into_iter().flatten().min()
 }
 
-/// Bytes of memory that this process has.
+/// The resident memory of this process.
 pub fn resident_bytes() -> Option<u64> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     kib_of("VmRSS:", &status)
 }
 
-/// Those of them that are its code and that of its libraries.
+/// The file-backed part of the resident memory: the program and its libraries.
 pub fn program_bytes() -> Option<u64> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     kib_of("RssFile:", &status)
 }
 
-/// A limit in a file; `max` is none.
+/// Reads a limit from a cgroup file. `max` means none.
 fn bytes(file: &Path) -> Option<u64> {
     fs::read_to_string(file).ok()?.trim().parse().ok()
 }
 
-/// A line of the kernel's, in bytes.
+/// Finds a `/proc` line with a value in kB, and returns it in bytes.
 fn kib_of(name: &str, said: &str) -> Option<u64> {
     let line = said.lines().find_map(|line| line.strip_prefix(name))?;
     let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
     kib.checked_mul(1024)
 }
 
-/// A number nobody outside can guess, from the seed that the standard library draws for its own tables.
+/// An unpredictable number, derived from the standard library's hash seed.
 pub fn random() -> u64 {
     RandomState::new().hash_one(std::process::id())
 }
 
-/// Bytes that nobody can guess, from the kernel.
+/// Cryptographically random bytes from the kernel.
 pub fn random_bytes<const BYTES: usize>() -> [u8; BYTES] {
     crate::sys::random_bytes()
 }
 
-/// Whether somebody keeps the clock of this host right, as far as the kernel knows.
+/// Whether the kernel reports the wall clock as synchronized, for example by NTP.
 pub fn clock_is_synchronised() -> Option<bool> {
     crate::sys::clock_is_synchronised()
 }

@@ -1,8 +1,9 @@
-//! A small HTTP/1.1 server: hyper on the executor's streams, for health, discovery, admin and metrics.
+//! A small HTTP/1.1 server: hyper on the executor's streams, for health, discovery, admin and
+//! metrics.
 //!
-//! It runs on the control executor, away from the data path. A port has a bound on its connections, a request a bound on its
-//! size and time, so that nobody can hold the port by being slow: a newcomer takes the place of whoever waits longest. Answers
-//! over many items are produced while they are sent.
+//! It runs on the control executor, away from the data path. Connections per port, and the size and
+//! duration of a request, are limited, so slow clients cannot occupy a port: a new connection
+//! evicts the one that has waited longest. Large responses are produced while they are sent.
 
 mod body;
 mod connection;
@@ -37,93 +38,97 @@ pub use body::{Body, Interrupted, Sink};
 pub use hyper::http::request::Parts as RequestHead;
 pub use passage::Passage;
 
-/// An answer.
+/// An HTTP response.
 pub type Response = hyper::Response<Body>;
 
-/// A whole request, with the two ends of the connection that it came on.
+/// A complete request, with the addresses of its connection.
 #[derive(Debug)]
 pub struct Request {
-    /// Method, address and headers; among its extensions an `Arc` of [`crate::tls::Shown`] if the client has shown a certificate.
+    /// The method, URI and headers. If the client presented a certificate, the extensions hold an
+    /// `Arc` of [`crate::tls::Shown`].
     pub head: RequestHead,
     /// The body, at most `HttpLimits::body_bytes`.
     pub body: Bytes,
-    /// Who asks. An IPv4 peer of an IPv6 socket appears as IPv4.
+    /// The client's address. An IPv4 peer of an IPv6 socket appears as IPv4.
     pub peer: SocketAddr,
-    /// The address of ours that was asked. IPv4 as for `peer`.
+    /// The local address that the client connected to, normalized like `peer`.
     pub local: SocketAddr,
     /// Whether it came through TLS.
     pub is_sealed: bool,
 }
 
-/// What answers the requests of a port.
+/// Handles the requests of a port.
 pub trait Service: 'static {
-    /// What the head of a request told.
+    /// What `admit` learned from the request's head.
     type Known;
 
-    /// Looks at a request before its body is read: lets it pass, says where it is answered, or gives the answer that refuses it.
+    /// Examines a request before its body is read. Admits it, redirects it to another server, or
+    /// returns a refusal.
     fn admit(
         &self,
         head: &RequestHead,
         peer: SocketAddr,
     ) -> Result<Admitted<Self::Known>, Box<Response>>;
 
-    /// The answer to a request that was let pass.
+    /// Responds to an admitted request.
     fn answer(&self, known: Self::Known, request: Request) -> impl Future<Output = Response>;
 
-    /// Takes a connection on which HTTP/2 is spoken. Who does not serves HTTP/1.1 alone, and it ends.
+    /// Takes over a connection that speaks HTTP/2. The default closes it.
     fn take_over(&self, _connection: Http2) {}
 }
 
-/// A connection on which HTTP/2 is spoken, with what was read of it.
+/// An HTTP/2 connection, with the bytes already read from it.
 #[derive(Debug)]
 pub struct Http2 {
     pub(crate) socket: OwnedFd,
     pub(crate) unread: Bytes,
 }
 
-/// A request that was let pass on its head alone.
+/// Where an admitted request is handled.
 #[derive(Debug)]
 pub enum Admitted<K> {
-    /// To be answered here.
+    /// This server handles it.
     Here {
-        /// What is known of it.
+        /// What was learned from its head.
         known: K,
-        /// Which places its answer may use.
+        /// Whether the concurrency limits apply to it.
         urgency: Urgency,
     },
-    /// The server at the other end answers it, and goes on with its connection.
+    /// The server at the other end of this channel handles it and keeps the connection.
     There(Passage),
 }
 
-/// Which places of a port an answer may use.
+/// Whether a request counts toward the limits on concurrent requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Urgency {
-    /// It has to be given however many others are asked for.
+    /// It is served regardless of load.
     Vital,
-    /// It can be asked for again later.
+    /// It may be refused, because the client can retry.
     Ordinary,
 }
 
-/// The bounds of one HTTP port.
+/// The limits of one HTTP port.
 #[derive(Clone, Debug)]
 pub struct HttpLimits {
-    /// Connections at a time. For one more the longest waiting is closed; if all are at work it is answered 503.
+    /// Concurrent connections. One more evicts the longest-waiting one, or gets 503 if all are
+    /// busy.
     pub connections: usize,
-    /// Connections of one address; for one more the longest waiting of them is closed.
+    /// Connections per address. One more evicts that address's longest-waiting one.
     pub connections_per_address: usize,
-    /// Ordinary requests that are answered at a time; one more is answered 503.
+    /// Concurrent ordinary requests. One more gets 503.
     pub ordinary: usize,
-    /// The same of one address.
+    /// Concurrent ordinary requests per address.
     pub ordinary_per_address: usize,
     /// Longest body; a longer one is answered 413.
     pub body_bytes: usize,
     /// Longest head; a longer one is answered 431.
     pub head_bytes: usize,
-    /// How long a head may take, and a body again.
+    /// The timeout for receiving a head, and separately for a body.
     pub receive: Duration,
     /// How long a connection may stay without a request.
     pub idle: Duration,
-    /// How long a peer may make us wait until it has taken [`limits::HTTP_PROGRESS_BYTES_MIN`] of an answer.
+    /// How long writes may block until the client has read [`limits::HTTP_PROGRESS_BYTES_MIN`] of a
+    /// response.
     pub write_stall: Duration,
 }
 
@@ -144,7 +149,7 @@ impl Default for HttpLimits {
 }
 
 impl HttpLimits {
-    /// The usual ones, for a port that may have fewer connections than usual.
+    /// Scales the concurrency limits to a port with `connections` connections.
     #[must_use]
     pub fn with_connections(self, connections: usize) -> Self {
         let part = |of_usual: usize| (of_usual * connections / self.connections).max(1);
@@ -158,7 +163,7 @@ impl HttpLimits {
     }
 }
 
-/// A bound port that does not answer yet; bind all ports before the first is served.
+/// A bound port that is not served yet. Bind all ports before serving the first.
 #[derive(Debug)]
 pub struct HttpListener {
     socket: TcpListener,
@@ -167,11 +172,12 @@ pub struct HttpListener {
 }
 
 impl HttpListener {
-    /// Takes the port. Unlike the Bolt ports it is not shared, so a port in use is an error here.
+    /// Binds the port. Unlike the Bolt ports it is not shared, so a port in use is an error.
     pub fn bind(address: SocketAddr) -> io::Result<Self> {
         let backlog = i32::try_from(limits::HTTP_CONNECTIONS_MAX).unwrap_or(i32::MAX);
         let socket = bind_alone(address, backlog)?;
-        // A bound that accepted sockets inherit: what the kernel takes for a peer that reads nothing is no progress.
+        // Accepted sockets inherit this limit. It keeps kernel buffering from counting as progress
+        // of a client that reads nothing.
         SockRef::from(&socket).set_send_buffer_size(limits::HTTP_SEND_BUFFER_BYTES)?;
         let address = socket.local_addr()?;
         Ok(Self {
@@ -181,35 +187,36 @@ impl HttpListener {
         })
     }
 
-    /// The same port, where clients may or must speak TLS.
+    /// Allows or requires TLS on this port.
     #[must_use]
     pub fn with_tls(self, tls: Option<PortTls>) -> Self {
         Self { tls, ..self }
     }
 
-    /// Where it listens: the real port also when the system chose it.
+    /// The bound address, with the actual port if the system chose it.
     pub fn local_addr(&self) -> SocketAddr {
         self.address
     }
 }
 
-/// One HTTP port at work on the executor that started it. It works until it is stopped; a drop alone does not end it.
+/// A running HTTP server on the executor that started it. Only [`Self::stop`] ends it; dropping it
+/// does not.
 pub struct HttpServer {
     /// A second handle of each listening socket: shutting it down ends the pending accept, which must never be dropped.
     listeners: Vec<HttpListener>,
     shared: Rc<Shared>,
 }
 
-/// What the accept tasks and the owner of a server have in common.
+/// State shared by the accept tasks and the server's owner.
 struct Shared {
     places: Rc<Places>,
-    /// How many tasks accept.
+    /// The number of running accept tasks.
     accepting: Cell<usize>,
 }
 
 impl HttpServer {
-    /// Begins to answer on this executor: every request goes through `service`. The listeners are addresses of one port and share
-    /// its places.
+    /// Starts serving `service` on this executor. The listeners are the addresses of one port and
+    /// share its limits.
     pub fn start(
         listeners: Vec<HttpListener>,
         limits: HttpLimits,
@@ -236,24 +243,26 @@ impl HttpServer {
         Ok(Self { listeners, shared })
     }
 
-    /// Goes on with connections that another server gives away, and has `service` answer them. They take places of this server.
+    /// Serves connections that another server hands off, with `service`. They count toward this
+    /// server's limits.
     pub fn take_in(&self, passage: Passage, service: impl Service) {
         let shared = Rc::clone(&self.shared);
         spawn(take_in_all(passage, shared, Rc::new(service)));
     }
 
-    /// Where it listens.
+    /// The listening addresses.
     pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
         self.listeners.iter().map(HttpListener::local_addr)
     }
 
-    /// Connections that are open.
+    /// The number of open connections.
     pub fn connections(&self) -> usize {
         self.shared.places.len()
     }
 
-    /// Ends in order: no new connection, requests that were begun are answered within `patience`, idle connections are closed.
-    /// Says how many connections were still open when the patience ended; those are cut.
+    /// Stops gracefully: accepts no more connections, closes idle ones, and lets requests in
+    /// progress finish until the timeout. Then it closes the remaining connections and returns
+    /// their number.
     pub async fn stop(self, patience: Duration) -> usize {
         self.shared.places.stop(Stop::Orderly);
         // The kernel wakes a pending accept with an error; dropping it would lose a connection and its descriptor.
@@ -305,7 +314,8 @@ async fn accept_all<S: Service>(
             Ok(stream) => stream,
             Err(_) if places.is_stopping() => break,
             Err(error) => {
-                // Out of descriptors, as a rule: waiting a little beats spinning, and others may close meanwhile.
+                // The usual cause is a lack of descriptors. Wait for others to close instead of
+                // spinning.
                 if !std::mem::replace(&mut has_failed, true) {
                     tracing::warn!(target: "rollcall_io::http", %error, "cannot accept HTTP connections");
                 }
@@ -314,7 +324,7 @@ async fn accept_all<S: Service>(
             }
         };
         has_failed = false;
-        // Both fail only for a peer that has gone again.
+        // Both fail only if the client has already disconnected.
         let (Ok(peer), Ok(local)) = (stream.peer_addr(), stream.local_addr()) else {
             continue;
         };
@@ -340,13 +350,14 @@ async fn accept_all<S: Service>(
             origin,
             Rc::clone(&service),
         ));
-        // Whoever made room gives its place and descriptor back before the next is accepted.
+        // Let an evicted connection release its permit and descriptor before accepting the next.
         runtime::yield_to_io().await;
     }
     shared.accepting.set(shared.accepting.get() - 1);
 }
 
-/// Takes connections in for as long as this executor runs: those that come when the server has stopped end at once.
+/// Receives handed-off connections for as long as this executor runs. After the server has stopped,
+/// they are closed at once.
 async fn take_in_all<S: Service>(passage: Passage, shared: Rc<Shared>, service: Rc<S>) {
     loop {
         for moving in passage.next().await {
@@ -370,9 +381,9 @@ const REFUSAL: &[u8] =
 x-content-type-options: nosniff\r\nconnection: close\r\n\r\n\
 {\"success\":false,\"message\":\"too many HTTP connections, retry\"}";
 
-/// Says that the port is full, as far as the socket takes it at once, and closes.
+/// Sends a 503 without blocking, and closes the connection.
 fn refuse(stream: TcpStream) {
-    // A fresh socket has room for this; if not, the close alone has to say it.
+    // A new socket has room for this. If not, the client just sees the close.
     let _ =
         SockRef::from(&stream).send_with_flags(REFUSAL, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL);
     shut_down(&stream, std::net::Shutdown::Both);

@@ -1,11 +1,13 @@
-//! Which addresses this host has beside one another: where a client reached one of them, it reaches the others of that interface.
+//! The addresses of this host's network interfaces. A client that reaches one address can reach the
+//! others of that interface.
 
 use std::net::IpAddr;
 
 use nix::ifaddrs::getifaddrs;
 use nix::sys::socket::SockaddrStorage;
 
-/// All addresses of the interface that has `ip`, that one included. Empty if this host has it not, or does not tell.
+/// All addresses of the interface that has `ip`, including `ip`. Empty if no interface has it or
+/// the lookup fails.
 pub fn addresses_beside(ip: IpAddr) -> Vec<IpAddr> {
     let Ok(all) = getifaddrs() else {
         return Vec::new();

@@ -1,16 +1,20 @@
 //! I/O for Rollcall: the only crate that knows the async runtime, io_uring and epoll.
 //!
-//! A process starts with [`probe`] and [`executor`]: one pinned executor per core and one control executor. Each core runs one loop
-//! (`examples/echo_server.rs` shows it whole): [`net`] gives it the frames of its connections, [`mesh`] the messages of other cores, and when
-//! neither has anything it sleeps on its [`executor::Bell`]. [`grpc`], [`datagrams`] and [`desk`] serve clients of other protocols beside them. [`links`] lead to other nodes. [`mod@file`] writes what a restart needs,
-//! [`raft_runtime`] is what Raft runs on. [`listener`], [`signal`], [`clock`], [`interfaces`] and [`host`] are what else a process needs
-//! from its host.
+//! A process starts with [`probe`] and [`executor`]: one pinned executor per core and one control
+//! executor. Each core runs one event loop, which `examples/echo_server.rs` shows in full. [`net`]
+//! delivers the frames of its connections and [`mesh`] the messages of other cores. When neither
+//! has work, the core sleeps on its [`executor::Bell`].
 //!
-//! What holds here:
-//! 1. A connection stays on the core that accepted it, and its id never comes back.
-//! 2. Nothing blocks a core, and every buffer has its bound in `rollcall_core::limits`.
-//! 3. Memory that the kernel may touch is owned by the transport until the kernel said that it is done.
-//! 4. Only [`clock`] reads a clock.
+//! [`grpc`], [`http`], [`datagrams`] and [`desk`] serve other protocols. [`links`] connects nodes.
+//! [`mod@file`] writes the journal, and [`raft_runtime`] runs Raft. [`listener`], [`signal`],
+//! [`clock`], [`interfaces`] and [`host`] provide the other host services.
+//!
+//! Invariants:
+//! 1. A connection stays on the core that accepted it, and its id is never reused.
+//! 2. Nothing blocks a core, and every buffer has a limit in `rollcall_core::limits`.
+//! 3. The transport owns all memory that the kernel may access, until the kernel reports
+//!    completion.
+//! 4. State machines get their time only from [`clock`].
 
 pub mod allocator;
 mod cgroup;

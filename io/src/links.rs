@@ -1,9 +1,10 @@
-//! Links between nodes: who listens, who dials, and requests that find their reply or fail at once.
+//! Links between nodes: listening, dialing, and requests that get a reply or fail promptly.
 //!
-//! A node has one [`Local`], which knows who it is and lists all its links, and one [`Door`] on one executor, where others arrive. Each
-//! executor that speaks to other nodes has its own [`Links`] of one purpose: it dials, and gets those that arrived for that purpose from
-//! the door, socket and all, so that what is said needs no other executor. Who dials asks; the other side may ask over the same link
-//! too, and does where it has none of its own.
+//! A node has one [`Local`], with its identity and the list of all its links, and one [`Door`],
+//! which accepts links on one executor. Each executor that talks to other nodes has its own
+//! [`Links`] for one purpose. It dials, and receives the sockets that the listener accepted for
+//! that purpose, so its traffic needs no other executor. The dialing side sends requests. The other
+//! side uses the same link if it has not dialed one itself.
 
 mod dial;
 mod door;
@@ -43,24 +44,26 @@ pub use local::Local;
 pub use parcels::{Arrival, Parcels};
 pub use register::{Counts, Direction, LinkFacts, Register};
 
-/// A reply that is there later; nothing if there is none to give.
+/// A future reply, or `None` if the request cannot be served.
 pub type Reply = Pin<Box<dyn Future<Output = Option<Vec<u8>>>>>;
 
-/// What takes requests and notices of other nodes, on the executor of its [`Links`]; and what speaks without end, if there is so much to say.
+/// Handles the requests, notices and streams of other nodes, on the executor of its [`Links`].
 ///
-/// A stream is said by whoever has dialled, to whoever was dialled: so that neither has to take something to get rid of what it says.
+/// A stream flows only from the dialing side to the accepting side, so neither side has to read in
+/// order to write.
 pub trait Service: 'static {
     /// Answers a request.
     fn answer(&self, from: &Rc<Peer>, topic: Topic, body: Vec<u8>) -> Reply;
 
-    /// Takes what wants no reply.
+    /// Handles a message that has no reply.
     fn hear(&self, from: &Rc<Peer>, topic: Topic, body: Vec<u8>);
 
-    /// Appends what comes next in the stream of the link with this number, behind what was told. Nothing: it is asked again after
-    /// [`Links::speak`].
+    /// Appends the next part of this link's stream, using the link's encoder state. If it appends
+    /// nothing, it is called again after [`Links::speak`].
     fn speak(&self, _to: &Peer, _link: u64, _told: &mut Told, _out: &mut Vec<u8>) {}
 
-    /// Takes what comes next in the stream of a link that has this number there, behind what was heard. What cannot be read ends the link.
+    /// Handles the next part of a stream, using the link's decoder state. The link number is the
+    /// sender's. An error closes the link.
     fn listen(
         &self,
         _from: &Peer,
@@ -71,13 +74,14 @@ pub trait Service: 'static {
         Err(Unreadable)
     }
 
-    /// Whether more may come. If not, nothing is read until [`Links::listen`]: it waits at the other side.
+    /// Whether more input is accepted. If not, reading pauses until [`Links::listen`], and the data
+    /// waits at the sender.
     fn has_room(&self) -> bool {
         true
     }
 }
 
-/// A service that takes nothing: its links tell who is there.
+/// A service that handles nothing. Its links only show which nodes are reachable.
 #[derive(Clone, Copy, Debug)]
 pub struct Nobody;
 
@@ -89,19 +93,19 @@ impl Service for Nobody {
     fn hear(&self, _: &Rc<Peer>, _: Topic, _: Vec<u8>) {}
 }
 
-/// Who is told when links come and go. What it does must be quick.
+/// Is notified when links go up and down. Its methods must return quickly.
 pub trait Listener {
     /// A link is up.
     fn up(&self, link: &LinkFacts);
 
-    /// It is down, and why.
+    /// A link is down, for the given reason.
     fn down(&self, link: &LinkFacts, why: &str);
 
-    /// Nobody listens any more at an address where a node was reached: its process has ended.
+    /// An address where a node was reached refuses connections, so its process has exited.
     fn gone(&self, _address: &str) {}
 }
 
-/// The links of one executor and purpose. Clones are the same links.
+/// The links of one executor and purpose. Clones share them.
 #[derive(Clone)]
 pub struct Links(Rc<Shared>);
 
@@ -113,12 +117,12 @@ pub(crate) struct Shared {
     inbox: Inbox,
     up: RefCell<BTreeMap<NodeId, Vec<Rc<Link>>>>,
     dialled: RefCell<BTreeMap<Box<str>, Rc<Dialling>>>,
-    /// The time of this executor, which stands still while it does.
+    /// This executor's time, which stops during a stall.
     now: Rc<Cell<Instant>>,
 }
 
 impl Links {
-    /// The links of this executor, which gets all that arrive for `purpose` from here on.
+    /// Starts this executor's links. It receives all links accepted for `purpose`.
     pub fn start(
         local: &Arc<Local>,
         purpose: Purpose,
@@ -142,17 +146,18 @@ impl Links {
         Ok(links)
     }
 
-    /// Those that arrive for another purpose go to this executor, too.
+    /// Also routes the accepted links of another purpose to this executor.
     pub fn take_also(&self, purpose: Purpose) {
         self.0.local.open(purpose, self.0.inbox.clone());
     }
 
-    /// Keeps a link to whoever is reached at `address` (`host:port`): dials, and dials again when it is lost. Once for each address.
+    /// Maintains a link to the node at `address` (`host:port`), and redials when it is lost.
+    /// Repeated calls for an address have no effect.
     pub fn keep(&self, address: &str) {
         self.keep_to(address, Meant::Address(address.into()));
     }
 
-    /// The same with the node that must be there.
+    /// The same, but accepts only the given node there.
     pub fn keep_to(&self, address: &str, meant: Meant) {
         let mut dialled = self.0.dialled.borrow_mut();
         if !dialled.contains_key(address) {
@@ -162,40 +167,41 @@ impl Links {
         }
     }
 
-    /// Dials that address no more, and ends the link.
+    /// Stops dialing `address` and closes its link.
     pub fn let_go(&self, address: &str) {
         if let Some(dialling) = self.0.dialled.borrow_mut().remove(address) {
             dialling.let_go();
         }
     }
 
-    /// Ends the link over which a node is told something: what was under way is lost, and both sides begin anew.
+    /// Closes the link used for sending to `node`. Messages in flight are lost, and both sides
+    /// start over.
     pub fn cut(&self, node: NodeId) {
         if let Some(link) = self.link_to(node) {
             link.end(End::Cut);
         }
     }
 
-    /// Ends all links: who is still one of us shakes hands anew.
+    /// Closes all links, so that the remaining members must repeat the handshake.
     pub fn cut_all(&self) {
         let up = self.0.up.borrow();
         up.values().flatten().for_each(|link| link.end(End::Cut));
     }
 
-    /// There is something to say to a node in the stream of its link.
+    /// Signals that the service has stream data for `node`.
     pub fn speak(&self, node: NodeId) {
         if let Some(link) = self.link_to(node) {
             link.speak();
         }
     }
 
-    /// The service has room again for what comes.
+    /// Signals that the service has room for input again.
     pub fn listen(&self) {
         let up = self.0.up.borrow();
         up.values().flatten().for_each(|link| link.listen());
     }
 
-    /// Asks a node and waits for its reply, at most so long. Without a link that is up the answer is an error at once.
+    /// Sends a request and waits for the reply until the timeout. Fails at once if no link is up.
     pub async fn ask(
         &self,
         node: NodeId,
@@ -207,7 +213,7 @@ impl Links {
         link.ask(topic, body, within).await
     }
 
-    /// Tells a node something that wants no reply. It is queued, or an error says that it is not.
+    /// Queues a message that has no reply.
     pub fn tell(&self, node: NodeId, topic: Topic, body: &[u8]) -> Result<(), SendError> {
         let link = self.link_to(node).ok_or(SendError::NotConnected)?;
         link.tell(topic, body)
@@ -218,17 +224,17 @@ impl Links {
         self.0.up.borrow().keys().copied().collect()
     }
 
-    /// Whether a node can be asked.
+    /// Whether a link to `node` is up.
     pub fn is_up(&self, node: NodeId) -> bool {
         self.0.up.borrow().contains_key(&node)
     }
 
-    /// Which node is reached at an address that this executor dials; nothing while the link is not up.
+    /// The node at an address that this executor dials. `None` while the link is down.
     pub fn at(&self, address: &str) -> Option<NodeId> {
         self.0.dialled.borrow().get(address)?.reached()
     }
 
-    /// One that we have dialled rather than one that has arrived, the newest of them.
+    /// The newest link to `node`, preferring outbound links.
     fn link_to(&self, node: NodeId) -> Option<Rc<Link>> {
         let up = self.0.up.borrow();
         let to = up.get(&node)?;
@@ -236,13 +242,13 @@ impl Links {
         ours.or_else(|| to.last()).map(Rc::clone)
     }
 
-    /// Has a link up until it ends.
+    /// Registers a link and runs it until it ends.
     async fn carry(&self, link: Rc<Link>) -> End {
         let node = link.peer().hello.identity.node;
         self.0.is_up(node, &link);
         let facts = link.facts().expect("it is listed until it has run");
         self.0.listeners.iter().for_each(|each| each.up(&facts));
-        // Who reaches us is there to be reached.
+        // A node that reaches us is probably reachable, so redial at once.
         if !link.is_dialled() {
             self.0.dialled.borrow().values().for_each(|one| one.hurry());
         }
@@ -270,10 +276,10 @@ impl Links {
         }
     }
 
-    /// Asks silent peers for a sign of life, and cuts those that give none or take nothing.
+    /// Periodically sends heartbeats, and closes links whose peer is silent or does not read.
     async fn look_after(self) {
         let mut clock = CoreClock::default();
-        // From here on: a standstill before the first look is one, too.
+        // Tick once here, so that a stall before the first check is detected too.
         self.0.now.set(clock.tick().now.monotonic);
         loop {
             rt::beat(limits::LINK_LOOK_EVERY).await;

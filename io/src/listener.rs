@@ -1,7 +1,9 @@
-//! Listening sockets: one per core and port, all bound before the first accepts, and none on a port that another process serves.
+//! Listening sockets: one per core and port, all bound before the first accepts, and none on a port
+//! that another process serves.
 //!
-//! SO_REUSEPORT, which spreads connections over the cores, would also let a second process share the port without a word. So a probe
-//! without it comes first, and while a port is probed and bound a lock keeps out a process that starts at the same moment.
+//! `SO_REUSEPORT` spreads connections over the cores, but would also let a second process share the
+//! port silently. So each port is first probed without it, under a lock that excludes a process
+//! starting at the same time.
 
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpListener, UdpSocket};
@@ -14,28 +16,31 @@ use std::time::{Duration, Instant};
 use rollcall_core::limits;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
 
-/// How long a start waits for another process that is binding the same port.
+/// How long to wait for another process that is binding the same port.
 const LOCK_PATIENCE: Duration = Duration::from_secs(2);
-/// How long it waits for a port to come free: the kernel closes the sockets of a killed process's rings a little after its end.
+/// How long to wait for a port to become free. The kernel closes the sockets in a killed process's
+/// rings shortly after it exits.
 const RELEASE_PATIENCE: Duration = Duration::from_millis(1_500);
-/// How often it looks.
+/// How often to retry.
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
-/// A silent peer is probed after so long ...
+/// The idle time before the first keepalive probe.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
-/// Some connections are asked so much later than others.
+/// The range over which connections' first probes are spread.
 const KEEPALIVE_SPREAD: Duration = Duration::from_secs(8);
-/// ... so often ...
+/// How many unanswered probes end a connection.
 const KEEPALIVE_PROBES: u32 = 3;
-/// ... with this distance, and is gone then.
+/// The time between probes.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
-/// A peer that acknowledges nothing for so long is gone. The kernel also ends a peer that lives and takes nothing; our own
-/// patience with that one ([`limits::WRITE_STALL_MAX`]) must be over first, for its publishers have a grace.
+/// A peer that acknowledges nothing for this long is disconnected. The kernel applies this to a
+/// live peer that reads nothing too. [`limits::WRITE_STALL_MAX`] must expire first, because only
+/// then do its publishers get a grace period.
 const USER_TIMEOUT: Duration = Duration::from_secs(35);
 const _: () = assert!(USER_TIMEOUT.as_secs() > limits::WRITE_STALL_MAX.as_secs());
-/// Unsent bytes the kernel takes of a connection; more wait with us, where newer versions replace them.
+/// The most unsent bytes that the kernel holds per connection. The rest stay in the process, where
+/// newer versions can replace them.
 const NOT_SENT_LOW_WATER_BYTES: u32 = 128 << 10;
 
-/// What the kernel may hold of datagrams that a core has yet to take up; each counts for more than its length.
+/// The receive buffer of a UDP socket. The kernel charges each datagram more than its length.
 const DATAGRAMS_WAITING_BYTES: usize = 4 << 20;
 
 /// The sockets of one port.
@@ -50,12 +55,12 @@ pub struct Listening {
 /// Why a port cannot be listened on.
 #[derive(Debug, thiserror::Error)]
 pub enum ListenError {
-    /// Another socket listens there.
+    /// Another socket is listening on the address.
     #[error(
         "{address} is in use: stop the process that listens there (ss -ltnp), or configure another port"
     )]
     InUse {
-        /// Where.
+        /// The requested address.
         address: SocketAddr,
     },
     /// The address is not one of this host's.
@@ -63,7 +68,7 @@ pub enum ListenError {
         "{address} is not an address of this host: configure one that is, or 0.0.0.0 or [::] for all"
     )]
     NotOurs {
-        /// Which one.
+        /// The requested address.
         address: SocketAddr,
     },
     /// Ports this low need a privilege.
@@ -71,15 +76,15 @@ pub enum ListenError {
         "{address} needs a privilege: configure a port from 1024 on, or grant CAP_NET_BIND_SERVICE"
     )]
     NotAllowed {
-        /// Where.
+        /// The requested address.
         address: SocketAddr,
     },
-    /// Anything else the kernel says.
+    /// Any other error.
     #[error("cannot listen on {address}: {error}")]
     Kernel {
-        /// Where.
+        /// The requested address.
         address: SocketAddr,
-        /// What it says.
+        /// The OS error.
         error: io::Error,
     },
 }
@@ -95,7 +100,8 @@ impl ListenError {
     }
 }
 
-/// Listens on `address` with one socket for each of `cores`. With port 0 the first picks, the others share it.
+/// Listens on `address` with one socket per core. With port 0, the first socket picks a port and
+/// the others share it.
 pub fn bind_all(address: SocketAddr, cores: usize) -> Result<Listening, ListenError> {
     let refused = |error| ListenError::new(address, error);
     let _lock = (address.port() != 0)
@@ -121,7 +127,8 @@ pub fn bind_all(address: SocketAddr, cores: usize) -> Result<Listening, ListenEr
     })
 }
 
-/// Takes datagrams at `address` with one socket for each of `cores`; what comes is spread over them. A port that somebody has is refused, as above.
+/// Binds one UDP socket per core, over which the kernel spreads the datagrams. Fails if the port is
+/// in use.
 pub fn bind_datagrams(address: SocketAddr, cores: usize) -> Result<Vec<UdpSocket>, ListenError> {
     let refused = |error| ListenError::new(address, error);
     let bind = |is_shared: bool| {
@@ -131,7 +138,7 @@ pub fn bind_datagrams(address: SocketAddr, cores: usize) -> Result<Vec<UdpSocket
             Some(Protocol::UDP),
         )?;
         socket.set_reuse_port(is_shared)?;
-        // The kernel takes less where its own limit is lower.
+        // The kernel caps this at its own limit.
         socket.set_recv_buffer_size(DATAGRAMS_WAITING_BYTES)?;
         if address.is_ipv6() {
             socket.set_only_v6(false)?;
@@ -144,7 +151,7 @@ pub fn bind_datagrams(address: SocketAddr, cores: usize) -> Result<Vec<UdpSocket
     sockets.collect::<Result<_, _>>().map_err(refused)
 }
 
-/// Finds a socket that listens there already, whoever it belongs to.
+/// Fails if any socket is already listening on `address`.
 fn probe(address: SocketAddr) -> io::Result<()> {
     let socket = Socket::new(
         Domain::for_address(address),
@@ -175,7 +182,7 @@ fn bind(address: SocketAddr) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// Accepted sockets inherit all of this.
+/// Sets the options that accepted sockets inherit.
 fn tune(socket: &Socket) -> io::Result<()> {
     let socket = SockRef::from(socket);
     socket.set_tcp_nodelay(true)?;
@@ -188,8 +195,9 @@ fn tune(socket: &Socket) -> io::Result<()> {
     socket.set_tcp_user_timeout(Some(USER_TIMEOUT))
 }
 
-/// Spreads the probes of connections that fell silent together: the kernel's queue for received packets holds a thousand by
-/// default, and a probe that is dropped there counts against its peer. `number` is any that differs from connection to connection.
+/// Spreads out the keepalive probes of connections that went idle together. The kernel's receive
+/// backlog holds 1,000 packets by default, and a probe dropped there counts against its peer.
+/// `number` is any value that varies between connections.
 pub(crate) fn spread_keepalive(socket: &impl AsFd, number: usize) -> io::Result<()> {
     let spread = KEEPALIVE_SPREAD.as_secs();
     let later = Duration::from_secs(number as u64 % spread);
@@ -215,7 +223,7 @@ fn lock_port(port: u16) -> io::Result<unix::UnixDatagram> {
     take_host_lock(&format!("port/{port}"), LOCK_PATIENCE)
 }
 
-/// Tries again while the address is in use, so long.
+/// Retries `attempt` while the address is in use, until the timeout.
 fn patiently<T>(patience: Duration, mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     let started = Instant::now();
     loop {
@@ -228,7 +236,7 @@ fn patiently<T>(patience: Duration, mut attempt: impl FnMut() -> io::Result<T>) 
     }
 }
 
-/// Takes a port for one socket that shares it with nobody.
+/// Binds a single listener that does not share its port.
 pub(crate) fn bind_alone(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
     let attempt = || {
         let socket = Socket::new(

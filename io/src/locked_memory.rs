@@ -48,7 +48,7 @@ impl RingSizes {
         }
     }
 
-    /// The most locked memory that a node with so many data cores uses.
+    /// The most locked memory that a node with `cores` data cores uses.
     fn node_bytes(self, cores: usize, page_bytes: u64) -> u64 {
         let pages = |bytes: u64| bytes.next_multiple_of(page_bytes);
         let entries = |submissions: u32| pages(64 * u64::from(submissions));
@@ -83,7 +83,7 @@ pub(crate) struct Shortage {
     pub(crate) needed_bytes: u64,
 }
 
-/// Finds ring sizes for a node with so many data cores.
+/// Finds ring sizes for a node with `cores` data cores.
 pub(crate) fn fit(cores: usize) -> Result<Fit, Shortage> {
     let (limit_bytes, page_bytes) = (sys::locked_memory_limit(), sys::page_bytes());
     let needed_bytes = RingSizes::SMALLEST.node_bytes(cores, page_bytes);
@@ -145,7 +145,8 @@ fn are_rings_charged(limit_bytes: u64) -> bool {
     ring.is_err()
 }
 
-/// Registers so many bytes of buffers and releases them. They are charged as rings are, but released at once.
+/// Tests whether `bytes` can be locked, by registering and releasing buffers. They are charged like
+/// rings, but released at once.
 #[expect(unsafe_code, reason = "the kernel pins the registered memory")]
 fn can_lock(ring: &IoUring, bytes: u64) -> io::Result<()> {
     // Each entry is charged, although all name the same pages. Linux 5.8 takes 1,024 entries.

@@ -1,8 +1,10 @@
-//! Lanes between the cores of a process: messages keep their order, travel in batches, and nobody ever waits for another.
+//! Channels between the cores of a process. Messages stay in order and travel in batches, and no
+//! sender ever blocks.
 //!
-//! A lane has one writer, one reader and a few slots, each for a whole batch. What finds no slot waits in the writer's outbox and leaves with the
-//! next flush that finds one, as one larger batch. Empty batches return on a lane of their own, so that a busy mesh allocates
-//! nothing. A sleeping reader is woken once per flush.
+//! A channel has one writer, one reader and a few slots, each holding a batch. Without a free slot,
+//! messages wait in the writer's outbox and leave later as one larger batch. Empty batches return
+//! on a second channel, so a busy mesh allocates nothing. A sleeping reader is woken once per
+//! flush.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering, fence};
@@ -13,7 +15,7 @@ use rtrb::{Consumer, Producer, RingBuffer};
 
 use crate::wake_handle::Ringer;
 
-/// Who takes part: the data cores and the control executor.
+/// A participant in the mesh: a data core or the control executor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Place {
     /// A data core.
@@ -22,7 +24,7 @@ pub enum Place {
     Control,
 }
 
-/// One place's ends of all its lanes.
+/// One participant's ends of all its channels.
 #[derive(Debug)]
 pub struct Mesh<M> {
     place: Place,
@@ -45,11 +47,12 @@ struct InLane<M> {
     full: Consumer<Vec<M>>,
     empty: Producer<Vec<M>>,
     writer: Ringer,
-    /// Set by a writer that goes to sleep with a full lane.
+    /// Set by a writer that goes to sleep while the channel is full.
     writer_waits: Arc<AtomicBool>,
 }
 
-/// The lanes between all `cores` and `control`: the meshes of the cores in their order, then that of the control executor.
+/// Connects all `cores` and `control`. Returns the cores' meshes in order, then the control
+/// executor's.
 pub fn connect<M: Send>(cores: &[Ringer], control: &Ringer) -> Vec<Mesh<M>> {
     connect_with(cores, control, limits::LANE_SLOTS)
 }
@@ -68,7 +71,7 @@ fn connect_with<M: Send>(cores: &[Ringer], control: &Ringer, slots: usize) -> Ve
     for (from, writer) in ringers().enumerate() {
         for (to, reader) in ringers().enumerate() {
             let (full, taken) = RingBuffer::new(slots);
-            // One more than can be under way: what is being read also comes back.
+            // One extra slot, because the batch being read also returns.
             let (returned, empty) = RingBuffer::new(slots + 1);
             let waits = Arc::new(AtomicBool::new(false));
             let (reader, writer, writer_waits) =
@@ -101,7 +104,7 @@ fn place_at(index: usize, cores: usize) -> Place {
 }
 
 impl<M: Send> Mesh<M> {
-    /// Whose ends these are.
+    /// The participant that owns this mesh.
     pub fn place(&self) -> Place {
         self.place
     }
@@ -111,24 +114,27 @@ impl<M: Send> Mesh<M> {
         self.cores
     }
 
-    /// Queues a message behind all earlier ones to the same place; a place may write to itself. It leaves with the next flush.
+    /// Queues a message for the next flush, after all earlier ones to the same participant. A
+    /// participant may send to itself.
     ///
-    /// It is never refused, as it must arrive. Whoever takes in what makes such messages asks [`Self::has_room`] before, and leaves it where it
-    /// is while there is none.
+    /// The message must arrive, so it is never refused. The caller must check [`Self::has_room`]
+    /// before reading input that produces such messages.
     pub fn send(&mut self, to: Place, message: M) {
         let index = self.index(to);
-        // Bounded by `has_room`, for which who makes such messages asks before.
+        // Bounded by `has_room`, which the caller checks before reading more input.
         self.outgoing[index].outbox.push(message);
     }
 
-    /// Whether all data cores keep up: fewer messages wait for each than may. What one of them has in hand is made room for all the same.
+    /// Whether the outboxes for all data cores are below their limit. Input that was already read
+    /// may still exceed it.
     pub fn has_room(&self) -> bool {
         let waiting = self.outgoing[..self.cores].iter();
         let mut waiting = waiting.map(|lane| lane.outbox.len());
         waiting.all(|messages| messages < limits::OUTBOX_MESSAGES_MAX)
     }
 
-    /// Queues a message like `send`, or gives it back when too many wait: for what may be told to ask again.
+    /// Like `send`, but returns the message if the outbox is full. For requests that the sender can
+    /// retry.
     pub fn try_send(&mut self, to: Place, message: M) -> Result<(), M> {
         if self.owed(to) >= limits::OUTBOX_MESSAGES_MAX {
             return Err(message);
@@ -137,12 +143,13 @@ impl<M: Send> Mesh<M> {
         Ok(())
     }
 
-    /// Messages that wait for a slot of the lane to this place.
+    /// The number of messages waiting in the outbox for `to`.
     pub fn owed(&self, to: Place) -> usize {
         self.outgoing[self.index(to)].outbox.len()
     }
 
-    /// Puts what is queued on the lanes, one batch per place, and wakes those who sleep. False if nothing could leave.
+    /// Moves the outboxes into the channels, one batch each, and wakes sleeping readers. Returns
+    /// false if nothing was sent.
     pub fn flush(&mut self) -> bool {
         let mut left = false;
         for lane in &mut self.outgoing {
@@ -151,7 +158,8 @@ impl<M: Send> Mesh<M> {
         left
     }
 
-    /// Takes what has come: at most one lane's worth of batches per place and call. False if there was nothing.
+    /// Passes on the received messages, at most one channel's capacity per sender and call. Returns
+    /// false if there were none.
     pub fn receive(&mut self, mut take: impl FnMut(Place, M)) -> bool {
         let mut received = false;
         for (index, lane) in self.incoming.iter_mut().enumerate() {
@@ -172,7 +180,8 @@ impl<M: Send> Mesh<M> {
         received
     }
 
-    /// Whether there is nothing to read or to flush. Ask it while the bell is marked sleeping: who fills or empties a lane rings then.
+    /// Whether there is nothing to read or flush. Call it while the core is marked asleep, so that
+    /// a later change to a channel wakes it.
     pub fn is_quiet(&self) -> bool {
         let nothing_came = self.incoming.iter().all(|lane| lane.full.is_empty());
         nothing_came && self.outgoing.iter().all(OutLane::cannot_flush)
@@ -195,7 +204,7 @@ impl<M: Send> Mesh<M> {
 }
 
 impl<M> OutLane<M> {
-    /// Whether nothing can leave before the reader rings.
+    /// Whether nothing can be sent until the reader frees a slot, which then wakes this writer.
     fn cannot_flush(&self) -> bool {
         if self.outbox.is_empty() {
             return true;
@@ -220,7 +229,8 @@ impl<M> OutLane<M> {
 
 impl<M> InLane<M> {
     fn give_back(&mut self, batch: Vec<M>) {
-        // One storm must not keep its memory for ever; and a full return lane only costs an allocation later.
+        // Drop oversized batches, so that a burst does not hold memory forever. A full return
+        // channel only costs a later allocation.
         if batch.capacity() <= limits::LANE_BATCH_KEPT_MAX {
             let _ = self.empty.push(batch);
         }
@@ -407,7 +417,7 @@ mod tests {
             .into_iter()
             .for_each(|core| core.join().expect("no panic"));
 
-        // Were wake-ups lost, each would cost the 100 ms of an idle pulse.
+        // Each lost wake-up would cost 100 ms, until the next periodic one.
         assert!(
             started.elapsed() < Duration::from_secs(20),
             "{:?}",

@@ -1,7 +1,8 @@
-//! The connections of one core: bytes in, frames out to their owner, answers and pushes back, with a bound on everything.
+//! The connection table of one core. It turns received bytes into frames for its service, sends
+//! responses and pushes, and limits every buffer.
 //!
-//! A turn of a core calls [`Net::poll`], appends what it has to say with [`Net::out`], and ends with [`Net::flush`]: each connection
-//! that got something sends once per turn, however much was appended.
+//! In each turn a core calls [`Net::poll`], appends output with [`Net::out`], and ends with
+//! [`Net::flush`]. A connection sends once per turn, however much was appended.
 
 mod accepting;
 mod admission;
@@ -50,10 +51,10 @@ use speech::Tls;
 use standstill::UntakenEnds;
 use transport::{Event, Key, Transport};
 
-/// What a connection takes here, with its slot, its deadline and its place in the transport.
+/// The memory of one connection, including its slot, its deadline and its transport state.
 const CONNECTION_BYTES: usize = size_of::<Connection>() + 64;
 
-/// Which way bytes take to the kernel.
+/// How sockets are read and written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransportKind {
     /// A private io_uring; needs Linux 6.1.
@@ -62,7 +63,7 @@ pub enum TransportKind {
     Plain,
 }
 
-/// The connections of one core. Made and used on that core's thread only.
+/// The connections of one core. Created and used only on that core's thread.
 pub struct Net<F: Framing> {
     core: CoreId,
     settings: Settings,
@@ -75,13 +76,14 @@ pub struct Net<F: Framing> {
     /// Connections with something to send.
     dirty: Vec<Key>,
     runway: Runway,
-    /// Connections whose frames were not all taken and may be offered again.
+    /// Connections whose buffered frames may be offered to the service again.
     resumed: Vec<Key>,
-    /// Connections that had their share of the last turn.
+    /// Connections that used up their receive budget in the last turn.
     over_budget: Vec<Key>,
-    /// Connections whose owner waits for room that is there now.
+    /// Connections that have room again after the service found them full.
     writable: Vec<Key>,
-    /// Ends the owner was not told yet: one per connection at most, of which there are [`rollcall_core::limits::CONNECTIONS_PER_CORE_MAX`].
+    /// Closes not yet reported to the service: at most one per connection, so at most
+    /// [`rollcall_core::limits::CONNECTIONS_PER_CORE_MAX`].
     ended: VecDeque<(Key, EndedBy)>,
     untaken: UntakenEnds,
     partial_bytes: usize,
@@ -90,52 +92,53 @@ pub struct Net<F: Framing> {
     framing: PhantomData<F>,
 }
 
-/// What went through a core's connections so far.
+/// Cumulative counters of a core's connections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
     /// Connections that were accepted.
     pub opened: u64,
     /// Connections that ended.
     pub closed: u64,
-    /// Connections that were refused because of a limit on all of them, or for want of memory.
+    /// Connections refused by the total limit, or for lack of memory.
     pub refused: u64,
-    /// Connections that were refused because of the limit on those of one address.
+    /// Connections refused by the per-address limit.
     pub refused_of_address: u64,
-    /// Connections that were refused because they spoke in the clear where TLS is required.
+    /// Plaintext connections refused because TLS is required.
     pub refused_plain: u64,
-    /// Connections that began to speak TLS.
+    /// Connections that started a TLS handshake.
     pub tls_opened: u64,
-    /// Those that could not go on: no or a wrong certificate, no common version, records that were changed on their way.
+    /// TLS failures: a missing or wrong certificate, no common version, or corrupted records.
     pub tls_faults: u64,
     /// Bytes received.
     pub bytes_in: u64,
-    /// Bytes the kernel took.
+    /// Bytes sent.
     pub bytes_out: u64,
-    /// Frames given to the owner and taken.
+    /// Frames that the service accepted.
     pub frames_in: u64,
-    /// Sends that ended, also partial ones.
+    /// Completed sends, including partial ones.
     pub sends: u64,
 }
 
-/// What is known of one connection.
+/// A snapshot of one connection's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Facts {
-    /// The other end.
+    /// The remote address.
     pub peer: SocketAddr,
     /// When it was accepted.
     pub opened_at: Instant,
-    /// When the last byte came.
+    /// When the last byte arrived.
     pub received_at: Instant,
     /// Bytes received.
     pub bytes_in: u64,
-    /// Bytes the kernel took.
+    /// Bytes sent.
     pub bytes_out: u64,
     /// Bytes queued behind the send in flight.
     pub owed_bytes: usize,
 }
 
 impl<F: Framing> Net<F> {
-    /// A table for `core` that accepts from `listeners` from the first poll on and wakes its core through `ringer`.
+    /// Creates the table for `core`. It accepts from `listeners` from the first poll on, and wakes
+    /// the core on I/O.
     pub fn new(
         core: CoreId,
         kind: TransportKind,
@@ -183,7 +186,8 @@ impl<F: Framing> Net<F> {
         }
     }
 
-    /// Takes up everything that happened, and tells it to `service`. False if nothing had.
+    /// Handles pending I/O and timeouts, calling `service`. Returns false if there was nothing to
+    /// do.
     pub fn poll<S: Service<F>>(&mut self, now: Now, service: &mut S) -> bool {
         self.now = now.monotonic;
         self.turn += 1;
@@ -203,7 +207,7 @@ impl<F: Framing> Net<F> {
     fn on_event<S: Service<F>>(&mut self, event: Event, service: &mut S) {
         match event {
             Event::Accepted(socket) => {
-                // It may take the slot of a connection whose end was not told yet.
+                // The new connection may reuse the slot of one whose close is not reported yet.
                 self.tell_ends(service);
                 let _ = self.on_accepted(socket, service);
             }
@@ -216,7 +220,7 @@ impl<F: Framing> Net<F> {
         }
     }
 
-    /// What earlier turns and calls between turns left to do.
+    /// Does the work deferred by earlier turns and by calls between turns.
     fn take_up_waiting<S: Service<F>>(&mut self, service: &mut S) -> bool {
         let waited =
             !self.over_budget.is_empty() || !self.resumed.is_empty() || !self.writable.is_empty();
@@ -241,13 +245,13 @@ impl<F: Framing> Net<F> {
         waited | self.tell_ends(service)
     }
 
-    /// Sends what was appended and starts everything else that was asked for.
+    /// Sends the appended output and submits all other pending operations.
     pub fn flush(&mut self) {
         self.start_sends();
         self.transport.submit();
     }
 
-    /// Where to append what goes to this connection; nothing if it ended.
+    /// The output queue of a connection. `None` if it is closing or closed.
     pub fn out(&mut self, id: ConnectId) -> Option<&mut Outgoing> {
         let key = self.key(id)?;
         let connection = self
@@ -266,20 +270,21 @@ impl<F: Framing> Net<F> {
         )
     }
 
-    /// Offers the frame that was not taken again, with the next poll, and reads on.
+    /// Resumes a paused connection. The next poll offers the declined frame again.
     pub fn resume(&mut self, id: ConnectId) {
         let Some(key) = self.key(id) else { return };
         let now = self.now;
         if let Some(connection) = self.slots.find(key)
             && std::mem::replace(&mut connection.stops.paused, false)
         {
-            // Its own silence starts here: what we did not read does not count against it.
+            // Restart the idle timer, because the pause was not the client's fault.
             connection.received_at = now;
             self.resumed.push(key);
         }
     }
 
-    /// Ends a connection. What is queued is still written where `ended_by` allows it; `closed` follows.
+    /// Closes a connection. Queued output is still written if `ended_by` allows it. The service's
+    /// `closed` is called later.
     pub fn close(&mut self, id: ConnectId, ended_by: EndedBy) {
         if let Some(key) = self.key(id) {
             self.end(key, ended_by);
@@ -297,7 +302,7 @@ impl<F: Framing> Net<F> {
         self.slots.len()
     }
 
-    /// The connections whose end is not decided.
+    /// The connections that are not closing.
     pub fn open_connections(&self) -> impl Iterator<Item = ConnectId> {
         let open = self
             .slots
@@ -306,7 +311,7 @@ impl<F: Framing> Net<F> {
         open.map(|(key, _)| self.id(key))
     }
 
-    /// What is known of a connection that still exists.
+    /// The state of a connection, if it still exists.
     pub fn facts(&mut self, id: ConnectId) -> Option<Facts> {
         let key = self.key(id)?;
         self.slots.find(key).map(|connection| Facts {
@@ -319,27 +324,27 @@ impl<F: Framing> Net<F> {
         })
     }
 
-    /// What went through so far.
+    /// The traffic counters.
     pub fn traffic(&self) -> Traffic {
         self.traffic
     }
 
-    /// What went wrong so far.
+    /// The transport's error counters.
     pub fn trouble(&self) -> Trouble {
         self.transport.trouble()
     }
 
-    /// Bytes that all connections owe together; a list that many of them owe counts once.
+    /// The unsent bytes of all connections. A shared body counts once.
     pub fn owed_bytes(&self) -> usize {
         self.pool.owed()
     }
 
-    /// Bytes of begun frames held right now.
+    /// The memory held by incomplete frames.
     pub fn partial_bytes(&self) -> usize {
         self.partial_bytes
     }
 
-    /// Adds to the counters of a core what went through, what went wrong, and what waits.
+    /// Adds this table's traffic, errors and buffer sizes to `stats`.
     pub fn tell_traffic(&self, stats: &mut Stats) {
         let (traffic, trouble) = (self.traffic, self.transport.trouble());
         stats.received_bytes += traffic.bytes_in;
@@ -360,7 +365,7 @@ impl<F: Framing> Net<F> {
         let shared = u64::from(self.settings.receive_buffers)
             * u64::from(self.settings.receive_buffer_bytes);
         let own = self.pool.kept() + self.pool.owed() + self.partial_bytes;
-        // The shared ones are memory once something was received into them.
+        // The shared buffers become resident only once data is received into them.
         stats.memory_buffers += own as u64 + shared.min(traffic.bytes_in);
     }
 
@@ -371,9 +376,10 @@ impl<F: Framing> Net<F> {
         others.into_iter().chain([own]).flatten().min()
     }
 
-    /// Makes whatever happens from here on ring the core's bell, at `deadline` or the next time-out at the latest.
+    /// Makes the next event wake the core, at the latest at `deadline` or the next timeout.
     ///
-    /// False if something happened already: do not sleep, poll. Ask while the bell is marked sleeping.
+    /// Returns false if there is work already, and the core must poll instead of sleeping. Call it
+    /// while the core is marked asleep.
     pub fn prepare_sleep(&mut self, now: Now, deadline: Option<Instant>) -> bool {
         let waits =
             !self.resumed.is_empty() || !self.over_budget.is_empty() || !self.dirty.is_empty();
@@ -408,7 +414,7 @@ impl<F: Framing> Net<F> {
         })
     }
 
-    /// It has something to send.
+    /// Schedules a connection for the next flush.
     fn mark_dirty(&mut self, key: Key) {
         if let Some(connection) = self.slots.find(key)
             && !std::mem::replace(&mut connection.is_dirty, true)
@@ -417,7 +423,7 @@ impl<F: Framing> Net<F> {
         }
     }
 
-    /// Lets the transport receive exactly when the connection wants bytes.
+    /// Starts or stops receiving, according to the connection's state.
     fn update_reading(&mut self, key: Key) {
         if let Some(connection) = self.slots.find(key) {
             let wants_bytes = connection.wants_bytes();
@@ -425,14 +431,15 @@ impl<F: Framing> Net<F> {
         }
     }
 
-    /// Makes sure that this deadline of a connection is looked at when it passes.
+    /// Ensures that this deadline of a connection is checked when it passes.
     fn schedule(&mut self, key: Key, deadline: Deadline) {
         let timeout = self.timeout(deadline);
         let Some(connection) = self.slots.find(key) else {
             return;
         };
         if let Some(due) = connection.due(deadline, &self.settings) {
-            // Looked at once per time-out at least, so that a later user of the slot finds no entry later than its own.
+            // Check at least once per timeout, so that the slot's next connection never inherits an
+            // entry later than its own deadline.
             let at = due.min(self.now + timeout);
             self.slots.schedule(key.slot, deadline, at, timeout);
         }

@@ -104,7 +104,8 @@ impl Selection {
     }
 }
 
-/// Selects the runtime for a process with so many data cores. Call it once, before the first executor starts.
+/// Selects the runtime for a process with `cores` data cores. Call it once, before the first
+/// executor starts.
 pub fn select(preference: Preference, cores: usize) -> Result<Selection, HostError> {
     let (fit, fallback_reason) = match preference {
         Preference::Epoll => (None, None),

@@ -1,6 +1,7 @@
-//! openraft's runtime on an executor of ours: its tasks, timers and answers, all on the one thread that started them.
+//! openraft's async runtime on this crate's executors. Tasks and timers stay on the thread that
+//! started them.
 //!
-//! Channels, instants and random numbers are the ones that openraft brings along: they need no runtime of their own.
+//! Channels, instants and random numbers are openraft's defaults, which need no runtime.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -11,17 +12,17 @@ use openraft::{AsyncRuntime, TokioInstant, TokioRuntime};
 
 use crate::runtime::{self, Timer};
 
-/// The runtime of whoever calls: an executor of ours must be running on this thread.
+/// The runtime of the calling thread, which must be running an executor.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ExecutorRuntime;
 
 /// Another name for [`ExecutorRuntime`], for compatibility.
 pub use ExecutorRuntime as GlommioRuntime;
 
-/// A task that goes on when its handle is dropped.
+/// The handle of a task. The task keeps running if it is dropped.
 pub struct JoinHandle<T>(runtime::JoinHandle<T>);
 
-/// The task was ended together with its executor.
+/// The task was dropped with its executor.
 #[derive(Debug, thiserror::Error)]
 #[error("the executor of the task has ended")]
 pub struct Cancelled;
@@ -35,7 +36,7 @@ impl<T> Future for JoinHandle<T> {
     }
 }
 
-/// Ends at its time, never before.
+/// A sleep that never ends early.
 pub struct Sleep(Timer);
 
 impl Future for Sleep {
@@ -46,14 +47,14 @@ impl Future for Sleep {
     }
 }
 
-/// A future that has until a time; one that is ready by then counts, however late it is asked.
+/// A future with a timeout. If it is ready when polled, it succeeds even after the deadline.
 pub struct Timeout<F, S = Sleep> {
     future: Pin<Box<F>>,
     sleep: S,
 }
 
 impl<F, S> Timeout<F, S> {
-    /// The future has until this sleep ends.
+    /// Times `future` out when `sleep` ends.
     pub fn new(future: F, sleep: S) -> Self {
         let future = Box::pin(future);
         Self { future, sleep }
@@ -88,7 +89,8 @@ impl AsyncRuntime for ExecutorRuntime {
     type OneshotReceiver<T> = <TokioRuntime as AsyncRuntime>::OneshotReceiver<T>;
     type OneshotReceiverError = <TokioRuntime as AsyncRuntime>::OneshotReceiverError;
 
-    /// Scheduled, not run inside the caller's stack: openraft spawns while it borrows.
+    /// The task is scheduled, never run on the caller's stack, because openraft spawns while it
+    /// holds borrows.
     fn spawn<T>(future: T) -> Self::JoinHandle<T::Output>
     where
         T: Future + 'static,

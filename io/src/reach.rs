@@ -1,4 +1,4 @@
-//! Whether somebody is at an address, and a connection to whoever is.
+//! Outbound TCP: name resolution, health probes and client connections.
 
 use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -11,12 +11,12 @@ use crate::runtime::TcpStream;
 use crate::tls::Trust;
 use crate::wire::Wire;
 
-/// Whether a connection to this address is taken within so long; it is closed at once.
+/// Whether `address` accepts a connection before the timeout. The connection is closed at once.
 pub async fn answers(address: SocketAddr, within: Duration) -> bool {
     TcpStream::connect_timeout(address, within).await.is_ok()
 }
 
-/// Whether a path is answered with 200 over HTTP there, within so long.
+/// Whether a GET of `path` returns status 200 before the timeout.
 pub async fn answers_at(address: SocketAddr, path: &str, within: Duration) -> bool {
     let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
     let asked = async {
@@ -30,7 +30,7 @@ pub async fn answers_at(address: SocketAddr, path: &str, within: Duration) -> bo
     answer.is_some_and(|it| it.is_ok_and(|it| parse_status(&it) == Some(200)))
 }
 
-/// Where `host:port` leads at this moment. A host's resolver may take long.
+/// Resolves `host:port`, without caching. A lookup can be slow, so it runs on its own thread.
 pub async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = address.parse() {
         return Ok(vec![address]);
@@ -41,18 +41,19 @@ pub async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
     resolved.unwrap_or_else(|| Err(not_done()))
 }
 
-/// A connection that was dialled: one task hears while another speaks. It ends with whoever holds it.
+/// An outbound connection, closed on drop. One task may read while another writes.
 #[derive(Debug)]
 pub struct Dialled(Wire);
 
 impl Dialled {
-    /// To the first of those who are called `host:port` that takes it within so long.
+    /// Connects to the first address of `host:port` that accepts. The timeout applies to each
+    /// address.
     pub async fn to(address: &str, within: Duration) -> io::Result<Self> {
         let mut last = io::Error::new(ErrorKind::NotFound, "the host name has no address");
         for address in resolve(address).await? {
             match TcpStream::connect_timeout(address, within).await {
                 Ok(stream) => {
-                    // Without it small words wait for the answer to those before.
+                    // Otherwise small messages would wait for the acknowledgement of earlier ones.
                     stream.set_nodelay(true)?;
                     return Ok(Self(Wire::new(stream)));
                 }
@@ -62,22 +63,22 @@ impl Dialled {
         Err(last)
     }
 
-    /// Speaks TLS from here on, with a node called `host`: an error if that is not who is there.
+    /// Upgrades the connection to TLS. Fails unless the server's certificate is valid for `host`.
     pub async fn seal(&self, trust: &Trust, host: &str) -> io::Result<()> {
         let (trust, host) = (trust.clone(), host.to_owned());
-        // Files are read for it.
+        // This reads files, so it must not run on the executor.
         let tls = rt::on_thread(move || trust.connection(&host)).await;
         let tls =
             tls.unwrap_or_else(|| Err(io::Error::other("the TLS files could not be read")))?;
         self.0.greet(tls.into(), &mut Vec::new()).await
     }
 
-    /// Appends what comes next; 0 bytes are the end.
+    /// Appends the next received bytes. Returns 0 at the end of the stream.
     pub async fn hear(&self, into: &mut Vec<u8>) -> io::Result<usize> {
         self.0.read(into).await
     }
 
-    /// Says all of it.
+    /// Writes all of `bytes`.
     pub async fn say(&self, bytes: &[u8]) -> io::Result<()> {
         let mut said = 0;
         while said < bytes.len() {

@@ -1,5 +1,5 @@
-//! Signals as something a task can wait for: the first SIGTERM or SIGINT asks for an ordered stop, the next for an immediate one, SIGHUP
-//! for the log's filter to be read again.
+//! Signals as events for a task. The first SIGTERM or SIGINT requests a graceful stop, and the next
+//! an immediate one. SIGHUP requests a reload of the log filter.
 
 use std::io;
 use std::sync::Arc;
@@ -11,16 +11,16 @@ use signal_hook::low_level::{register, unregister};
 
 use crate::wake_handle::Ringer;
 
-/// What a signal asks for.
+/// The kind of stop that a signal requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// The first signal: hand over, then end.
+    /// The first signal: hand off work, then exit.
     Orderly,
-    /// A further one: end at once.
+    /// A later signal: exit at once.
     Immediate,
 }
 
-/// Signals since this was made. Usual behaviour comes back when it is dropped.
+/// Counts the signals received since its creation. Dropping it removes the handlers.
 pub struct Signals {
     received: Arc<AtomicU32>,
     told: u32,
@@ -30,7 +30,7 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Catches SIGTERM, SIGINT and SIGHUP from here on; each rings the executor of `ringer`.
+    /// Installs handlers for SIGTERM, SIGINT and SIGHUP. Each signal wakes the given executor.
     #[expect(
         unsafe_code,
         reason = "what a signal handler may do is ours to promise"
@@ -49,7 +49,8 @@ impl Signals {
                 count.fetch_add(1, Ordering::SeqCst);
                 ringer.ring();
             };
-            // SAFETY: an atomic addition and a write to a descriptor are all that is done, and both are async-signal-safe.
+            // SAFETY: the handler only does an atomic addition and a write to a descriptor, which
+            // are both async-signal-safe.
             registered.push(unsafe { register(signal, on_signal)? });
         }
         Ok(Self {
@@ -61,7 +62,7 @@ impl Signals {
         })
     }
 
-    /// What was asked for since the last call. Ask after each wake-up.
+    /// The stop requested since the last call. Call it after each wake-up.
     pub fn take(&mut self) -> Option<Stop> {
         let received = self.received.load(Ordering::SeqCst);
         if received == self.told {
@@ -77,7 +78,7 @@ impl Signals {
 }
 
 impl Signals {
-    /// Whether the log's filter shall be read again, since the last call.
+    /// Whether SIGHUP arrived since the last call.
     pub fn take_hangup(&mut self) -> bool {
         let hung_up = self.hung_up.load(Ordering::SeqCst);
         std::mem::replace(&mut self.reread, hung_up) != hung_up
@@ -92,7 +93,7 @@ impl Drop for Signals {
     }
 }
 
-/// Calls `act` when a command is asked to end, instead of ending it at once.
+/// Calls `act` on each SIGINT or SIGTERM, instead of terminating the command.
 pub fn on_stop(act: impl Fn() + Send + 'static) -> io::Result<()> {
     let mut asked = signal_hook::iterator::Signals::new([SIGINT, SIGTERM])?;
     std::thread::spawn(move || asked.forever().for_each(|_| act()));

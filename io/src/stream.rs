@@ -12,30 +12,31 @@ use socket2::SockRef;
 
 use crate::runtime::TcpStream;
 
-/// Bytes taken from a socket at once.
+/// The most bytes per read.
 const READ_BYTES: usize = 16 << 10;
 
-/// Ends one or both directions. Before a drop it makes the FIN leave at once; a peer that is gone already is no error.
+/// Shuts down one or both directions. Before a drop, this sends the FIN at once. Errors from a
+/// disconnected peer are ignored.
 pub(crate) fn shut_down(stream: &TcpStream, how: Shutdown) {
     let _ = SockRef::from(stream).shutdown(how);
 }
 
-/// The socket for whoever goes on with it, as others are that were just accepted.
+/// Duplicates the socket for a new owner, in blocking mode like a newly accepted one.
 pub(crate) fn another_handle(stream: &TcpStream) -> io::Result<OwnedFd> {
     let socket = stream.as_fd().try_clone_to_owned()?;
     SockRef::from(&socket).set_nonblocking(false)?;
     Ok(socket)
 }
 
-/// An IPv4 address of an IPv6 socket as the IPv4 address that it is.
+/// Converts an IPv4-mapped IPv6 address to IPv4.
 pub(crate) fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
 
-/// Appends what comes next; 0 bytes are the end.
+/// Appends the next received bytes. Returns 0 at the end of the stream.
 pub(crate) async fn read(stream: &RefCell<TcpStream>, into: &mut Vec<u8>) -> io::Result<usize> {
     poll_fn(|context| {
-        // On the stack, so that a silent connection holds no buffer of ours.
+        // On the stack, so that an idle connection holds no buffer.
         let mut scratch = [0; READ_BYTES];
         let read = Pin::new(&mut *stream.borrow_mut()).poll_read(context, &mut scratch);
         read.map_ok(|bytes| {
@@ -46,7 +47,7 @@ pub(crate) async fn read(stream: &RefCell<TcpStream>, into: &mut Vec<u8>) -> io:
     .await
 }
 
-/// Hands bytes to the kernel; says how many it took.
+/// Writes some of `bytes` and returns how many.
 pub(crate) async fn write(stream: &RefCell<TcpStream>, bytes: &[u8]) -> io::Result<usize> {
     poll_fn(|context| Pin::new(&mut *stream.borrow_mut()).poll_write(context, bytes)).await
 }

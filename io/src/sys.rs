@@ -25,20 +25,20 @@ fn check(result: libc::c_int) -> io::Result<libc::c_int> {
 
 fn owned(result: libc::c_int) -> io::Result<OwnedFd> {
     let fd = check(result)?;
-    // SAFETY: the kernel has just made this descriptor for us and nobody else knows it.
+    // SAFETY: the kernel has just created this descriptor, so it has no other owner.
     Ok(unsafe { OwnedFd::from_raw_fd(fd) })
 }
 
-/// Whether somebody keeps the host's clock right, as far as the kernel is told; nothing where it does not say.
+/// Whether the kernel reports the wall clock as synchronized. `None` if the call fails.
 pub(crate) fn clock_is_synchronised() -> Option<bool> {
-    // SAFETY: all zero is a valid value, and asks for nothing to be changed.
+    // SAFETY: all zeros is a valid `timex`, and requests no change.
     let mut clock: libc::timex = unsafe { std::mem::zeroed() };
-    // SAFETY: the kernel fills in what it is given, which is ours.
+    // SAFETY: the kernel fills in `clock`, which lives across the call.
     let state = check(unsafe { libc::adjtimex(&raw mut clock) }).ok()?;
     Some(state != libc::TIME_ERROR && clock.status & libc::STA_UNSYNC == 0)
 }
 
-/// Bytes that nobody can guess.
+/// Cryptographically random bytes.
 pub(crate) fn random_bytes<const BYTES: usize>() -> [u8; BYTES] {
     const {
         assert!(
@@ -63,12 +63,12 @@ pub(crate) fn own_completed(fd: RawFd) -> OwnedFd {
     unsafe { OwnedFd::from_raw_fd(fd) }
 }
 
-/// How long this machine has been up, the time that it slept included.
+/// The time since boot, including time spent suspended.
 pub(crate) fn time_since_boot() -> Duration {
     clock(libc::CLOCK_BOOTTIME)
 }
 
-/// How long this thread has had a CPU.
+/// The CPU time of this thread.
 pub(crate) fn time_on_cpu() -> Duration {
     clock(libc::CLOCK_THREAD_CPUTIME_ID)
 }
@@ -83,13 +83,14 @@ fn clock(which: libc::clockid_t) -> Duration {
     Duration::new(seconds, nanos)
 }
 
-/// A counter that is readable when it is not zero. Reads block: a ring turns that into a wait.
+/// Creates an eventfd. Its reads block, which io_uring turns into an asynchronous wait.
 pub(crate) fn eventfd() -> io::Result<File> {
     // SAFETY: takes no pointers.
     owned(unsafe { libc::eventfd(0, libc::EFD_CLOEXEC) }).map(File::from)
 }
 
-/// Sets such a counter to zero, without waiting. False if it was, or the kernel cannot tell at once (before Linux 5.8).
+/// Resets an eventfd without blocking. Returns false if it was zero, or if the kernel lacks
+/// `RWF_NOWAIT` for it (before Linux 5.8).
 pub(crate) fn take_count(eventfd: BorrowedFd<'_>) -> bool {
     let mut count = 0_u64;
     let room = libc::iovec {
@@ -137,11 +138,11 @@ fn timespec(duration: Duration) -> libc::timespec {
     }
 }
 
-/// A readiness queue of the kernel.
+/// An epoll instance.
 pub(crate) struct Epoll(OwnedFd);
 
 impl Epoll {
-    /// An empty one.
+    /// Creates an empty instance.
     pub(crate) fn new() -> io::Result<Self> {
         // SAFETY: takes no pointers.
         owned(unsafe { libc::epoll_create1(libc::EPOLL_CLOEXEC) }).map(Self)
@@ -175,7 +176,8 @@ impl Epoll {
             .map(drop)
     }
 
-    /// Blocks until something is ready, for so many whole milliseconds at most. Whatever ends in a ring of this thread interrupts it.
+    /// Blocks until something is ready, or for `at_most` in whole milliseconds. A completion in any
+    /// ring of this thread interrupts it.
     pub(crate) fn wait(&self, at_most: Duration) {
         let mut ready = libc::epoll_event { events: 0, u64: 0 };
         let at_most_ms = libc::c_int::try_from(at_most.as_millis()).unwrap_or(libc::c_int::MAX);
@@ -183,7 +185,7 @@ impl Epoll {
         unsafe { libc::epoll_wait(self.0.as_raw_fd(), &raw mut ready, 1, at_most_ms) };
     }
 
-    /// Fills `ready` from its start with what is ready right now; says how many.
+    /// Fills `ready` with the pending events without blocking, and returns their number.
     pub(crate) fn take_ready(&self, ready: &mut [libc::epoll_event]) -> io::Result<usize> {
         let room = libc::c_int::try_from(ready.len()).unwrap_or(libc::c_int::MAX);
         // SAFETY: the kernel writes at most `room` entries into `ready`.
@@ -270,7 +272,7 @@ pub(crate) fn user_id() -> u32 {
     unsafe { libc::getuid() }
 }
 
-/// Zeroed pages of our own, aligned to a page, for memory that the kernel writes to.
+/// A zeroed, page-aligned mapping, for memory that the kernel writes to.
 pub(crate) struct Pages {
     start: NonNull<u8>,
     bytes: usize,
@@ -278,11 +280,11 @@ pub(crate) struct Pages {
 }
 
 impl Pages {
-    /// `bytes` zeroes; pages cost memory only when they are touched.
+    /// Maps `bytes` zeroed bytes. A page costs memory only once it is touched.
     pub(crate) fn new(bytes: usize) -> io::Result<Self> {
         let protection = libc::PROT_READ | libc::PROT_WRITE;
         let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
-        // SAFETY: a new anonymous mapping at a place the kernel picks.
+        // SAFETY: a new anonymous mapping at an address that the kernel picks.
         let start = unsafe { libc::mmap(std::ptr::null_mut(), bytes, protection, flags, -1, 0) };
         if start == libc::MAP_FAILED {
             return Err(io::Error::last_os_error());
@@ -295,12 +297,12 @@ impl Pages {
         })
     }
 
-    /// Where they begin.
+    /// The start of the mapping.
     pub(crate) fn start(&self) -> *mut u8 {
         self.start.as_ptr()
     }
 
-    /// How many bytes there are.
+    /// The length in bytes.
     pub(crate) fn len(&self) -> usize {
         self.bytes
     }
@@ -311,7 +313,7 @@ impl Pages {
         unsafe { libc::madvise(self.start().cast(), self.bytes, libc::MADV_NOHUGEPAGE) };
     }
 
-    /// Keeps them mapped for ever.
+    /// Keeps the pages mapped after the drop.
     pub(crate) fn leak(&mut self) {
         self.is_leaked = true;
     }
@@ -322,7 +324,8 @@ impl Drop for Pages {
         if self.is_leaked {
             return;
         }
-        // SAFETY: exactly the mapping made in `new`; whoever hands it to the kernel keeps it until the kernel is done.
+        // SAFETY: this is exactly the mapping made in `new`. An owner that shares it with the
+        // kernel keeps it until the kernel is done.
         unsafe { libc::munmap(self.start.as_ptr().cast(), self.bytes) };
     }
 }
@@ -330,7 +333,8 @@ impl Drop for Pages {
 /// Announces that this process uses private expedited memory barriers. Cheap only while it has one thread.
 pub(crate) fn register_membarrier() {
     const REGISTER_PRIVATE_EXPEDITED: libc::c_int = 1 << 4;
-    // SAFETY: takes no pointers. A kernel that knows no membarrier says so, and glommio finds another way.
+    // SAFETY: takes no pointers. A kernel without membarrier returns an error, and glommio then
+    // uses a fallback.
     unsafe { libc::syscall(libc::SYS_membarrier, REGISTER_PRIVATE_EXPEDITED, 0, 0) };
 }
 

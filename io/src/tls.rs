@@ -1,6 +1,7 @@
-//! TLS where clients connect: what a node proves itself with, whom it lets in, and what each port demands.
+//! Server-side TLS: the node's certificate, the verification of clients, and each port's
+//! requirements.
 //!
-//! The files are read again while the node runs. Whoever is connected stays as it is; whoever comes next meets what they say now.
+//! The files can be reloaded while the node runs. A reload affects only new connections.
 
 mod asking;
 mod between;
@@ -26,35 +27,35 @@ pub use between::LinkTls;
 pub(crate) use between::Names;
 pub(crate) use conversation::{Conversation, Fault, Room};
 
-/// The first byte of whoever speaks TLS; no other protocol here begins with it.
+/// The first byte of a TLS handshake. No other supported protocol starts with it.
 pub(crate) const FIRST_BYTE: u8 = 0x16;
 
-/// Tickets a client gets to come back with; each costs a record.
+/// Session tickets issued per handshake. Each costs a record.
 const TICKETS: usize = 1;
 
-/// The files of a node, each of PEM text.
+/// The TLS files of a node, in PEM format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Files {
-    /// Its certificate, and those between it and the authority.
+    /// The node's certificate, followed by any intermediates.
     pub certificate: PathBuf,
-    /// The key of its certificate.
+    /// The certificate's private key.
     pub key: PathBuf,
-    /// Who clients must be, if it matters.
+    /// How to verify clients, if at all.
     pub clients: Option<ClientFiles>,
-    /// Certificates of the authorities that sign for nodes, and lists of those that these have revoked.
+    /// The certificate authorities for nodes, and their revocation lists.
     pub nodes: Option<PathBuf>,
 }
 
-/// By what clients are known.
+/// How client certificates are verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientFiles {
-    /// Certificates of the authorities that sign theirs, and lists of those that these have revoked.
+    /// The certificate authorities for clients, and their revocation lists.
     pub authority: PathBuf,
-    /// Whether one without a certificate is let in, too.
+    /// Whether a client without a certificate is accepted.
     pub lets_strangers_in: bool,
 }
 
-/// What a file lacks.
+/// Why a TLS file cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("{file}: {why}")]
 pub struct Unusable {
@@ -62,7 +63,7 @@ pub struct Unusable {
     why: String,
 }
 
-/// What a node proves itself with and whom it lets in, as its files said when they were last read.
+/// A node's certificate and trusted authorities, as last read from its files.
 #[derive(Debug)]
 pub struct Credentials {
     files: Files,
@@ -73,15 +74,15 @@ pub struct Credentials {
 struct Current {
     /// One for each [`Protocol`].
     configs: [Arc<ServerConfig>; 3],
-    /// For links to other nodes, if those are known by an authority.
+    /// The configuration for peer links, if there is an authority for nodes.
     between: Option<BothSides>,
     ends_ms: u64,
 }
 
-/// What is spoken inside.
+/// The protocol inside TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
-    /// Bolt, of which TLS knows nothing.
+    /// Bolt, which has no ALPN name.
     Bolt,
     /// HTTP/2, as gRPC needs it.
     Grpc,
@@ -90,7 +91,7 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    /// What clients may ask for by name. Who names nothing is served, too.
+    /// The ALPN names offered. A client that sends none is served too.
     fn names(self) -> Vec<Vec<u8>> {
         match self {
             Self::Bolt => Vec::new(),
@@ -107,14 +108,15 @@ impl Credentials {
         Ok(Arc::new(Self { files, current }))
     }
 
-    /// Reads them again. If one of them is not as it must be, all stays as it is.
+    /// Reloads the files. If any is invalid, the current configuration stays.
     pub fn read_again(&self) -> Result<(), Unusable> {
         let current = Current::read(&self.files)?;
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = current;
         Ok(())
     }
 
-    /// When each of the files was last written, as far as that can be known. One that was replaced may be older than it was.
+    /// The modification time of each file, if available. A replaced file may have an earlier time
+    /// than before.
     pub fn written_at(&self) -> Vec<Option<SystemTime>> {
         let Files {
             certificate,
@@ -128,7 +130,7 @@ impl Credentials {
         written.collect()
     }
 
-    /// When the node's certificate ends, in milliseconds since 1970.
+    /// When the node's certificate expires, in Unix milliseconds.
     pub fn ends_ms(&self) -> u64 {
         self.current().ends_ms
     }
@@ -161,7 +163,8 @@ impl Current {
             .with_single_cert(chain, key)
             .map_err(|error| unusable(&files.key, error))?;
         config.send_tls13_tickets = TICKETS;
-        // Its keys are new with each reading: who was let in by what the files said before has to show its certificate again.
+        // Each reload creates new ticket keys, so a client accepted under the old files must
+        // present its certificate again.
         let ticketer = aws_lc_rs::Ticketer::new();
         config.ticketer = ticketer.map_err(|error| unusable(&files.key, error))?;
         let configs = [Protocol::Bolt, Protocol::Grpc, Protocol::Http].map(|protocol| {
@@ -177,8 +180,9 @@ impl Current {
     }
 }
 
-/// Agrees on keys by what clients offer first. P-384 is left out, which they all know and none offers: it would be preferred, whatever the order here,
-/// for a round trip more and ten times the work.
+/// The key exchanges that clients offer first. P-384 is omitted: all clients support it but none
+/// sends a key share for it. It would be preferred regardless of the order here, at the cost of an
+/// extra round trip and ten times the work.
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider {
         kx_groups: vec![
@@ -201,7 +205,7 @@ fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Unusable> {
     }
 }
 
-/// Who signs, and whom they have revoked.
+/// Certificate authorities and their revocation lists.
 type Authorities = (
     Arc<RootCertStore>,
     Vec<CertificateRevocationListDer<'static>>,
@@ -228,7 +232,7 @@ fn verifier(
     let builder = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(provider))
         .with_crls(revoked)
         .only_check_end_entity_revocation()
-        // An authority that has revoked nobody needs no list.
+        // An authority that has revoked nothing needs no list.
         .allow_unknown_revocation_status();
     let builder = if lets_strangers_in {
         builder.allow_unauthenticated()
@@ -238,7 +242,7 @@ fn verifier(
     builder.build().map_err(|error| unusable(file, error))
 }
 
-/// When it ends, in milliseconds since 1970.
+/// When a certificate expires, in Unix milliseconds.
 fn end_of(file: &Path, certificate: &CertificateDer<'_>) -> Result<u64, Unusable> {
     let parsed = x509_parser::parse_x509_certificate(certificate);
     let (_, parsed) = parsed.map_err(|error| unusable(file, error))?;
@@ -246,7 +250,7 @@ fn end_of(file: &Path, certificate: &CertificateDer<'_>) -> Result<u64, Unusable
     Ok(u64::try_from(seconds).unwrap_or_default() * 1000)
 }
 
-/// Whose certificate a client has shown; its authority is one that the node trusts.
+/// The subject of a verified client certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shown {
     /// The common name.
@@ -256,7 +260,7 @@ pub struct Shown {
 }
 
 impl Shown {
-    /// What there is to know of the first of these.
+    /// Parses the subject of the first certificate.
     pub(crate) fn of(certificates: Option<&[CertificateDer<'_>]>) -> Option<Self> {
         let (_, parsed) = x509_parser::parse_x509_certificate(certificates?.first()?).ok()?;
         let subject = parsed.subject();
@@ -270,7 +274,7 @@ impl Shown {
     }
 }
 
-/// Who is behind the first certificate of a file.
+/// The organization in the subject of a file's first certificate.
 pub fn organization(file: &Path) -> Result<String, Unusable> {
     let certificates = certificates(file)?;
     let parsed = x509_parser::parse_x509_certificate(&certificates[0]);
@@ -281,7 +285,7 @@ pub fn organization(file: &Path) -> Result<String, Unusable> {
     Ok(name.to_owned())
 }
 
-/// The number that its authority gave to the first certificate of a file: by it a list of revoked ones names it.
+/// The serial number of a file's first certificate, by which a revocation list names it.
 pub fn serial_number(file: &Path) -> Result<Vec<u8>, Unusable> {
     let certificates = certificates(file)?;
     let parsed = x509_parser::parse_x509_certificate(&certificates[0]);
@@ -296,24 +300,24 @@ fn unusable(file: &Path, why: impl fmt::Display) -> Unusable {
     }
 }
 
-/// What a port demands of those who connect.
+/// The TLS settings of a client port.
 #[derive(Clone, Debug)]
 pub struct PortTls {
-    /// What is shown to them, and by what they are known.
+    /// The node's certificate, and how clients are verified.
     pub credentials: Arc<Credentials>,
-    /// What is spoken there.
+    /// The port's protocol.
     pub protocol: Protocol,
-    /// Whether nobody is served who speaks in the clear.
+    /// Whether plaintext clients are refused.
     pub is_required: bool,
 }
 
 impl PortTls {
-    /// A conversation with whoever has just begun one.
+    /// Creates the session for a new client.
     pub(crate) fn converse(&self) -> Option<Conversation> {
         Conversation::new(self.config())
     }
 
-    /// The same for a stream.
+    /// An acceptor for async streams.
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
         TlsAcceptor::from(self.config())
     }

@@ -1,4 +1,4 @@
-//! A connection to another server, in the clear or under TLS.
+//! A connection to another server, in plaintext or with TLS.
 
 use std::cell::RefCell;
 use std::io::{self, Read, Write};
@@ -15,17 +15,18 @@ use crate::runtime::TcpStream;
 use crate::stream::{self, shut_down};
 use crate::tls::Names;
 
-/// Begins every record of TLS that greets: what it is, and the version. As the length of a frame it would be above that of any hello.
+/// The start of a TLS handshake record: its type and major version. As a frame length it would
+/// exceed any hello.
 const GREETING: [u8; 2] = [0x16, 0x03];
 
-/// One reads it and one writes to it at a time.
+/// A connection with one reader and one writer at a time.
 #[derive(Debug)]
 pub(crate) struct Wire {
     socket: RefCell<TcpStream>,
     tls: RefCell<Option<Box<Connection>>>,
 }
 
-/// A wire on its way from one executor to another.
+/// A connection in transit between executors.
 #[derive(Debug)]
 pub(crate) struct Unplugged {
     socket: std::net::TcpStream,
@@ -33,7 +34,7 @@ pub(crate) struct Unplugged {
 }
 
 impl Wire {
-    /// A connection in the clear, as all begin.
+    /// Wraps a socket. Every connection starts in plaintext.
     pub(crate) fn new(socket: TcpStream) -> Self {
         Self {
             socket: RefCell::new(socket),
@@ -41,7 +42,7 @@ impl Wire {
         }
     }
 
-    /// Whether somebody who began so greets by TLS; nothing while that cannot be told.
+    /// Whether these first bytes start a TLS handshake. `None` if more bytes are needed.
     pub(crate) fn is_greeting(first: &[u8]) -> Option<bool> {
         let [kind, major, minor, ..] = first else {
             return None;
@@ -49,13 +50,13 @@ impl Wire {
         Some([*kind, *major] == GREETING && *minor != 0)
     }
 
-    /// Has all that follows said under TLS, once both sides have shown who they are. `unread` is what has come already, and holds then what was
-    /// said behind the greeting.
+    /// Performs the TLS handshake and encrypts all later traffic. `unread` holds the bytes received
+    /// so far, and afterwards the plaintext that followed the handshake.
     pub(crate) async fn greet(&self, mut tls: Connection, unread: &mut Vec<u8>) -> io::Result<()> {
         let mut came = std::mem::take(unread);
         loop {
             let heard = hear(&mut tls, &came, unread);
-            // Also where that is why we go.
+            // Send pending records even after an error, so that the peer gets the alert.
             let mut words = Vec::new();
             say(&mut tls, &mut words)?;
             self.write_all(&words).await?;
@@ -72,12 +73,12 @@ impl Wire {
         Ok(())
     }
 
-    /// Whether nobody in between can read what is said.
+    /// Whether the connection uses TLS.
     pub(crate) fn is_sealed(&self) -> bool {
         self.tls.borrow().is_some()
     }
 
-    /// What is wrong with the certificate that the other side has shown, if it is not for that node.
+    /// The error if the peer's certificate is not valid for `node`.
     pub(crate) fn shown_for_another(&self, node: &Identity) -> Option<TlsFault> {
         let names = Names::of(self.tls.borrow().as_ref()?);
         let Identity { name, cluster, .. } = node;
@@ -87,7 +88,7 @@ impl Wire {
         })
     }
 
-    /// Appends what comes next; 0 bytes are the end.
+    /// Appends the next received bytes. Returns 0 at the end of the stream.
     pub(crate) async fn read(&self, into: &mut Vec<u8>) -> io::Result<usize> {
         if !self.is_sealed() {
             return stream::read(&self.socket, into).await;
@@ -105,7 +106,7 @@ impl Wire {
         Ok(into.len() - before)
     }
 
-    /// Hands bytes to the kernel; says how many of them it took.
+    /// Writes some of `bytes` and returns how many.
     pub(crate) async fn write(&self, bytes: &[u8]) -> io::Result<usize> {
         let mut records = Vec::new();
         let taken = match &mut *self.tls.borrow_mut() {
@@ -123,7 +124,7 @@ impl Wire {
         Ok(taken)
     }
 
-    /// Hands all of them to the kernel, as they are.
+    /// Writes all of `bytes` to the socket, without encrypting them.
     async fn write_all(&self, bytes: &[u8]) -> io::Result<()> {
         let mut sent = 0;
         while sent < bytes.len() {
@@ -132,7 +133,8 @@ impl Wire {
         Ok(())
     }
 
-    /// What every connection between nodes has, whoever dialled. Where the kernel knows one of them not, keepalive of ours does.
+    /// Sets the socket options of peer links, on either side. If the kernel lacks one, the link's
+    /// own heartbeats suffice.
     pub(crate) fn tune(&self) {
         let socket = self.socket.borrow();
         let socket = SockRef::from(&*socket);
@@ -144,19 +146,19 @@ impl Wire {
         }
     }
 
-    /// Ends it in both directions.
+    /// Shuts down both directions.
     pub(crate) fn end(&self) {
         shut_down(&self.socket.borrow(), Shutdown::Both);
     }
 
-    /// Tells the other side why it cannot stay, and ends.
+    /// Sends a refusal and closes.
     pub(crate) fn refuse(&self, reason: Reason) {
         if let Ok(wire) = self.unplug() {
             wire.refuse(reason);
         }
     }
 
-    /// Takes it off this executor, for another to go on with; what is said here from now on is lost.
+    /// Detaches the connection for another executor. Later writes through this value are lost.
     pub(crate) fn unplug(&self) -> io::Result<Unplugged> {
         Ok(Unplugged {
             socket: self.socket.borrow().as_fd().try_clone_to_owned()?.into(),
@@ -164,14 +166,15 @@ impl Wire {
         })
     }
 
-    /// TLS is over on it, and what comes next is in the clear: both sides have said and heard all that was to be said under it.
+    /// Drops TLS and continues in plaintext. Both sides must have finished their encrypted
+    /// exchange.
     pub(crate) fn end_tls(&self) {
         self.tls.take();
     }
 }
 
 impl Unplugged {
-    /// Goes on with it on this executor.
+    /// Registers the connection with this executor.
     pub(crate) fn plug(self) -> io::Result<Wire> {
         Ok(Wire {
             socket: RefCell::new(TcpStream::from_std(self.socket)?),
@@ -179,7 +182,7 @@ impl Unplugged {
         })
     }
 
-    /// As [`Wire::refuse`], as far as the socket takes it at once.
+    /// Sends a refusal, as far as the socket takes it at once, and closes.
     pub(crate) fn refuse(mut self, reason: Reason) {
         let mut bytes = Vec::new();
         let body = &[reason as u8];
@@ -190,17 +193,17 @@ impl Unplugged {
             let _ = tls.writer().write_all(&text);
             let _ = say(tls, &mut bytes);
         }
-        // A fresh socket has room for this; if not, the close alone has to say it.
+        // A new socket has room for this. If not, the peer just sees the close.
         let _ = self.socket.write_all(&bytes);
         let _ = self.socket.shutdown(Shutdown::Both);
     }
 }
 
-/// Takes records, and appends what was said in them.
+/// Decrypts `records` and appends their plaintext.
 fn hear(tls: &mut Connection, mut records: &[u8], into: &mut Vec<u8>) -> io::Result<()> {
     while !records.is_empty() {
         if tls.read_tls(&mut records)? == 0 {
-            // The other side has said that nothing follows.
+            // The peer has sent `close_notify`.
             break;
         }
         let state = tls.process_new_packets().map_err(io::Error::other)?;
@@ -211,7 +214,7 @@ fn hear(tls: &mut Connection, mut records: &[u8], into: &mut Vec<u8>) -> io::Res
     Ok(())
 }
 
-/// Appends the records that there are to send.
+/// Appends the pending outgoing records.
 fn say(tls: &mut Connection, out: &mut Vec<u8>) -> io::Result<()> {
     while tls.wants_write() {
         tls.write_tls(out)?;

@@ -1,4 +1,4 @@
-//! Many datagrams in one call of the kernel, in and out.
+//! Receives and sends batches of datagrams with `recvmmsg` and `sendmmsg`.
 #![expect(
     unsafe_code,
     reason = "std takes and sends datagrams one by one, which costs a call each"
@@ -12,13 +12,14 @@ use std::ptr;
 use rollcall_core::limits;
 use socket2::{SockAddr, SockAddrStorage};
 
-/// What a call takes at most.
+/// The most datagrams per system call.
 const DATAGRAMS: usize = limits::DNS_QUESTIONS_PER_TURN;
-/// Room for the kernel's word on which address of ours was asked, in words of 8 bytes: a head of 16 bytes, and 20 for IPv6.
+/// Size of the control message that holds the destination address, in 8-byte words: a 16-byte
+/// header, and 20 bytes for IPv6.
 const CONTROL_WORDS: usize = 5;
 const QUESTION_BYTES: usize = limits::DNS_QUESTION_BYTES_MAX as usize;
 
-/// Who asked, and at which address of ours: the answer comes from there.
+/// The sender of a request and the local address it used. The response is sent from that address.
 #[derive(Clone)]
 pub struct Asker {
     socket: usize,
@@ -29,11 +30,11 @@ pub struct Asker {
 }
 
 impl Asker {
-    /// Nobody yet.
+    /// An empty value for the kernel to fill.
     fn new() -> Self {
         Self {
             socket: 0,
-            // SAFETY: all zero is a valid address, of no family.
+            // SAFETY: all zeros is a valid `sockaddr_storage`, of no address family.
             peer: unsafe { std::mem::zeroed() },
             peer_bytes: 0,
             control: [0; CONTROL_WORDS],
@@ -41,10 +42,11 @@ impl Asker {
         }
     }
 
-    /// Its address. An IPv4 peer of an IPv6 socket appears as IPv4.
+    /// The sender's IP address. An IPv4 peer of an IPv6 socket appears as IPv4.
     pub fn ip(&self) -> Option<IpAddr> {
         let mut storage = SockAddrStorage::zeroed();
-        // SAFETY: it is storage for an address of any family, and the kernel has written one of that length.
+        // SAFETY: the storage fits an address of any family, and the kernel wrote one of this
+        // length.
         let address = unsafe {
             *storage.view_as() = self.peer;
             SockAddr::new(storage, self.peer_bytes)
@@ -56,9 +58,10 @@ impl Asker {
         self.socket
     }
 
-    /// Whom and what a call is about. It points into what is given, which must live and stay where it is until after the call.
+    /// Builds the message header for a system call. It points into `self` and `part`, which must
+    /// stay alive and in place until the call returns.
     fn head(&mut self, part: &mut libc::iovec) -> libc::msghdr {
-        // SAFETY: all zero is a valid head, of nothing.
+        // SAFETY: all zeros is a valid, empty `msghdr`.
         let mut head: libc::msghdr = unsafe { std::mem::zeroed() };
         head.msg_name = (&raw mut self.peer).cast();
         head.msg_namelen = self.peer_bytes;
@@ -72,7 +75,7 @@ impl Asker {
     }
 }
 
-/// One question and its answer. Their memory is used again.
+/// Reusable buffers for one request and its response.
 struct Place {
     asker: Asker,
     question: Box<[u8; QUESTION_BYTES]>,
@@ -80,7 +83,7 @@ struct Place {
     answer: Vec<u8>,
 }
 
-/// Places for all datagrams of a call.
+/// The buffers for all datagrams of one system call.
 pub(super) struct Batch(Vec<Place>);
 
 impl Batch {
@@ -94,7 +97,7 @@ impl Batch {
         Self((0..DATAGRAMS).map(|_| place()).collect())
     }
 
-    /// Takes what is there; says how many.
+    /// Receives the waiting datagrams and returns their number.
     pub(super) fn receive(&mut self, socket: &UdpSocket, index: usize) -> usize {
         let (mut parts, mut heads) = empty();
         for ((place, part), head) in self.0.iter_mut().zip(&mut parts).zip(&mut heads) {
@@ -106,7 +109,8 @@ impl Batch {
             head.msg_hdr = place.asker.head(part);
         }
         let descriptor = socket.as_raw_fd();
-        // SAFETY: every head points to memory of its own in `self` and `parts`, which nobody else touches during the call.
+        // SAFETY: each header points to its own memory in `self` and `parts`, which nothing else
+        // accesses during the call.
         let count = unsafe {
             libc::recvmmsg(
                 descriptor,
@@ -116,7 +120,7 @@ impl Batch {
                 ptr::null_mut(),
             )
         };
-        // Nothing is there, or it is found the next time.
+        // An error means that nothing is waiting, or that the next call will receive it.
         let count = usize::try_from(count).unwrap_or(0);
         for (place, head) in self.0.iter_mut().zip(&heads[..count]) {
             let is_cut = head.msg_hdr.msg_flags & libc::MSG_TRUNC != 0;
@@ -127,7 +131,7 @@ impl Batch {
         count
     }
 
-    /// Has the first so many answered.
+    /// Calls the handler for the first `count` requests.
     pub(super) fn answer(
         &mut self,
         count: usize,
@@ -142,7 +146,7 @@ impl Batch {
         }
     }
 
-    /// Sends all answers that there are.
+    /// Sends all non-empty responses.
     pub(super) fn send(&mut self, socket: &UdpSocket) {
         let (mut parts, mut heads) = empty();
         let answered = self.0.iter_mut().filter(|place| !place.answer.is_empty());
@@ -156,7 +160,8 @@ impl Batch {
         let mut rest = &mut heads[..count];
         while !rest.is_empty() {
             let sent = send(socket.as_raw_fd(), rest);
-            // One that the kernel refuses is passed over. Nobody waits for room: whoever hears nothing asks again.
+            // Skip a datagram that the kernel refuses instead of waiting for buffer space: the
+            // client will retry.
             rest = &mut rest[sent.max(1)..];
         }
     }
@@ -165,14 +170,15 @@ impl Batch {
 type Calls = ([libc::iovec; DATAGRAMS], [libc::mmsghdr; DATAGRAMS]);
 
 fn empty() -> Calls {
-    // SAFETY: both are lengths and pointers, for which zero says that there is nothing.
+    // SAFETY: both types hold only lengths and pointers, for which zero is valid and means empty.
     unsafe { std::mem::zeroed() }
 }
 
-/// Says how many the kernel took.
+/// Returns how many datagrams the kernel accepted.
 fn send(socket: RawFd, heads: &mut [libc::mmsghdr]) -> usize {
     let (start, count) = (heads.as_mut_ptr(), heads.len() as libc::c_uint);
-    // SAFETY: every head was made by `Asker::head` from memory that the caller holds, and is only read.
+    // SAFETY: `RequestSource::header` built each header from memory that the caller holds, and that
+    // memory is only read.
     let sent = unsafe { libc::sendmmsg(socket, start, count, libc::MSG_DONTWAIT as _) };
     usize::try_from(sent).unwrap_or(0)
 }
@@ -193,7 +199,7 @@ pub(super) fn send_one(socket: &UdpSocket, asker: &Asker, answer: &[u8]) {
     );
 }
 
-/// Has the kernel say which address of ours is asked, where that may be any of them.
+/// On a wildcard socket, makes the kernel report the destination address of each datagram.
 pub(super) fn tell_where_to(socket: &UdpSocket) -> io::Result<()> {
     let address = socket.local_addr()?;
     if !address.ip().is_unspecified() {
@@ -206,7 +212,7 @@ pub(super) fn tell_where_to(socket: &UdpSocket) -> io::Result<()> {
     };
     let on: libc::c_int = 1;
     let bytes = size_of_val(&on) as libc::socklen_t;
-    // SAFETY: the kernel reads a number of that length.
+    // SAFETY: the kernel reads an integer of the given length.
     let set = unsafe {
         libc::setsockopt(
             socket.as_raw_fd(),
@@ -238,7 +244,7 @@ mod tests {
         client
     }
 
-    /// Answers with the question backwards, as soon as all have come.
+    /// Answers `expected` requests, each with its bytes reversed.
     fn serve(socket: &UdpSocket, expected: usize) -> Vec<usize> {
         let mut batch = Batch::new();
         let mut lengths = Vec::new();
@@ -278,7 +284,7 @@ mod tests {
         let server = UdpSocket::bind("0.0.0.0:0").expect("a free port");
         tell_where_to(&server).expect("every kernel does");
         let port = server.local_addr().expect("bound").port();
-        // Whoever is connected hears nobody else.
+        // A connected socket receives only from that address.
         let client = client(SocketAddr::from(([127, 0, 0, 9], port)));
         client.send(b"ab").expect("room");
 

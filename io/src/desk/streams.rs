@@ -1,4 +1,4 @@
-//! Questions that come by connections: each has two bytes before it that say its length, and so has its answer.
+//! The TCP fallback. Each request and response has a two-byte length prefix.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -13,12 +13,12 @@ use crate::executor::rt;
 use crate::runtime::{self, TcpStream};
 use crate::stream::{canonical, read, write};
 
-/// How long not to accept after that has failed, most often for want of descriptors.
+/// The pause after a failed accept, usually caused by a lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Who answers.
+/// Answers requests that arrive over TCP.
 pub trait Answers: 'static {
-    /// The answer to a question from this address; nothing ends the connection.
+    /// Returns the response to a request from `from`. `None` closes the connection.
     fn answer(&self, from: IpAddr, question: &[u8]) -> impl Future<Output = Option<Vec<u8>>>;
 }
 
@@ -35,7 +35,7 @@ struct Open {
 }
 
 impl Streams {
-    /// Has `who` answer those who connect there.
+    /// Accepts on `listeners` and passes their requests to the handler.
     pub fn start(listeners: Vec<TcpListener>, who: &Rc<impl Answers>) -> io::Result<Self> {
         let open = Rc::new(Open::default());
         for listener in &listeners {
@@ -50,7 +50,7 @@ impl Drop for Streams {
     fn drop(&mut self) {
         self.open.is_over.set(true);
         for listener in &self.listeners {
-            // Whoever accepts there is woken by it.
+            // The shutdown wakes the accepting task.
             let _ = SockRef::from(listener).shutdown(Shutdown::Both);
         }
     }
@@ -71,7 +71,7 @@ async fn accept(listener: runtime::TcpListener, open: Rc<Open>, who: Rc<impl Ans
         open.count.set(open.count.get() + 1);
         let (open, who) = (Rc::clone(&open), Rc::clone(&who));
         rt::spawn(async move {
-            // Whoever breaks off or says what is no question has lost its connection, and nothing else.
+            // A disconnect or an invalid request ends only this connection.
             let _ = converse(RefCell::new(stream), canonical(peer).ip(), &*who).await;
             open.count.set(open.count.get() - 1);
         });
@@ -95,7 +95,7 @@ async fn converse(stream: RefCell<TcpStream>, peer: IpAddr, who: &impl Answers) 
     }
 }
 
-/// The next question; nothing at the end, or if none is so long.
+/// Reads the next request. Returns `None` at the end of the stream or if the request is too long.
 async fn next(stream: &RefCell<TcpStream>, came: &mut Vec<u8>) -> io::Result<Option<Vec<u8>>> {
     loop {
         if let Some((length, rest)) = came.split_first_chunk() {

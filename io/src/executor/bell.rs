@@ -1,7 +1,8 @@
-//! How a core sleeps and is woken: one descriptor that its ring, other cores and signals write to.
+//! How a core sleeps and is woken: one eventfd that its io_uring, other cores and signal handlers
+//! write to.
 //!
-//! Both ends obey one rule, so that no wake-up is lost: who brings work makes it visible first and looks for a sleeper then; who goes to
-//! sleep says so first and looks for work then.
+//! No wake-up is lost if both sides keep this order. A producer publishes its work, then checks for
+//! a sleeper. The core marks itself asleep, then checks for work.
 
 use std::cell::Cell;
 use std::io;
@@ -18,29 +19,30 @@ use crate::runtime::{Readable, Runtime};
 use crate::sys::TimerFd;
 use crate::wake_handle::Ringer;
 
-/// While a core works, its runtime gets to see the kernel at least so often.
+/// A busy core lets its runtime poll the kernel at least this often.
 const RUNTIME_VISIT_INTERVAL: Duration = Duration::from_millis(2);
-/// A wake-up that was lost would be one for ever. The pulse bounds that: while a core works ...
+/// The interval of the periodic wake-up on a busy core. It bounds the delay of a lost wake-up.
 const PULSE_BUSY: Duration = Duration::from_millis(100);
-/// ... and when it does not, where each wake-up costs about 0.1 ms of CPU.
+/// The same for an idle core, where each wake-up costs about 0.1 ms of CPU.
 const PULSE_IDLE: Duration = Duration::from_secs(1);
 const _: () = assert!(2 * PULSE_IDLE.as_millis() <= limits::STOOD_STILL_MIN.as_millis());
 
-/// The sleeping end: belongs to the one task of an executor that works in turns.
+/// The sleeping end of a wake-up. It belongs to the task that runs the executor's event loop.
 pub struct Bell {
     ringer: Ringer,
-    /// The eventfd, as the runtime waits for it.
+    /// The eventfd, registered with the runtime.
     rung: Readable,
-    /// None on epoll, where the reactor must run for an alarm to ring, and sleeping in it is cheap.
+    /// `None` on epoll, where readiness alarms need the reactor to run, and sleeping in the reactor
+    /// is cheap.
     dozing: Option<Dozing>,
     turns: Rc<Cell<u64>>,
-    /// Of the first turn since the runtime has seen the kernel.
+    /// The time of the first turn since the runtime last polled the kernel.
     working_since: Option<Instant>,
     shares_cpu: bool,
 }
 
 impl Bell {
-    /// The bell of the executor this is called on.
+    /// Creates the sleeping end on the current executor.
     pub fn new(ringer: &Ringer) -> io::Result<Self> {
         let (timer, turns) = (TimerFd::new()?, Rc::default());
         let fired = Readable::new(timer.file().try_clone()?)?;
@@ -58,18 +60,20 @@ impl Bell {
         })
     }
 
-    /// Whether another core of the node works on the same CPU, so that it works when this one passes or sleeps.
+    /// Whether another core of this node uses the same CPU, and so runs when this one yields or
+    /// sleeps.
     pub fn shares_cpu(&self) -> bool {
         self.shares_cpu
     }
 
-    /// Where cores share a CPU they take it in turns: one that goes on at once would handle what comes in bit by bit, while what it said
-    /// to the others waits for them to run.
+    /// Makes the core yield its CPU after each turn if the CPU is shared. Otherwise it would handle
+    /// input in tiny batches while its messages to the other cores wait for them to run.
     pub(super) fn sharing(self, shares_cpu: bool) -> Self {
         Self { shares_cpu, ..self }
     }
 
-    /// Lets the other tasks of this executor run; from time to time also those that wait for the kernel. `now` is of any one clock.
+    /// Ends a busy turn: yields to the executor's other tasks, and periodically lets the runtime
+    /// poll the kernel. `now` may come from any clock, but always the same one.
     pub async fn pass(&mut self, now: Instant) {
         self.turns.update(|turns| turns + 1);
         if let Some(dozing) = &mut self.dozing {
@@ -87,9 +91,10 @@ impl Bell {
         }
     }
 
-    /// Sleeps until rung, unless `is_quiet` says that there is work. It is asked when whoever brings work already rings.
+    /// Sleeps until woken, unless `is_quiet` reports work. `is_quiet` is called after the core is
+    /// marked asleep, so later work wakes it.
     ///
-    /// May return without work: look for it.
+    /// May return spuriously.
     pub async fn wait(&mut self, is_quiet: impl FnOnce() -> bool) {
         self.turns.update(|turns| turns + 1);
         self.ringer.set_asleep(true);
@@ -102,7 +107,7 @@ impl Bell {
         self.ringer.set_asleep(false);
     }
 
-    /// Sleeps briefly without the runtime, where that is possible. False if the bell was not rung.
+    /// Sleeps briefly without the runtime, if possible. Returns whether the core was woken.
     async fn doze(&mut self) -> bool {
         match &mut self.dozing {
             Some(dozing) => dozing.until_rung().await,
@@ -110,14 +115,14 @@ impl Bell {
         }
     }
 
-    /// Leaves the thread to the runtime until the bell is rung.
+    /// Leaves the thread to the runtime until the core is woken.
     async fn rest(&mut self) {
         self.rung.next().await;
         self.working_since = None;
     }
 }
 
-/// Rings now and then, more often while the executor takes turns.
+/// Wakes the core periodically, more often while it is busy.
 async fn pulse(timer: TimerFd, fired: Readable, turns: Rc<Cell<u64>>, ringer: Ringer) {
     let mut interval = Duration::ZERO;
     loop {

@@ -1,4 +1,4 @@
-//! Which CPUs this process may use: the affinity mask, and how many of them by the quotas of its control groups.
+//! The CPUs this process may use, from its affinity mask and its cgroup quotas.
 
 use std::fs;
 use std::path::Path;
@@ -9,13 +9,14 @@ use crate::sys;
 /// The CPUs that a process may use.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cpus {
-    /// Those of its affinity mask, which a cpuset narrows. The first CPU if the host tells nothing.
+    /// The CPUs in the affinity mask, which a cpuset narrows. CPU 0 if the mask is unavailable.
     pub allowed: Vec<usize>,
-    /// How many of them at a time, where a quota of its control groups leaves less than all; which ones is the scheduler's choice.
+    /// How many CPUs may be used at once, if a cgroup quota allows fewer than all. The scheduler
+    /// chooses which.
     pub quota: Option<usize>,
 }
 
-/// What this host leaves to this process.
+/// Reads the CPUs that this process may use.
 pub fn available_cpus() -> Cpus {
     let mut allowed = sys::allowed_cpus().unwrap_or_default();
     if allowed.is_empty() {
@@ -27,7 +28,7 @@ pub fn available_cpus() -> Cpus {
 }
 
 impl Cpus {
-    /// How many data cores they carry.
+    /// How many data cores these CPUs support.
     pub fn count(&self) -> usize {
         self.quota.unwrap_or(self.allowed.len())
     }
@@ -48,7 +49,7 @@ fn quota_v1(group: &Path) -> Option<usize> {
     whole_cpus(quota.trim(), period.trim())
 }
 
-/// `max` and `-1` are no numbers, and so no quota.
+/// Rounds a quota up to whole CPUs. `max` and `-1` do not parse, and mean no quota.
 fn whole_cpus(quota: &str, period: &str) -> Option<usize> {
     let quota: usize = quota.parse().ok()?;
     let period: usize = period.parse().ok().filter(|&period| period > 0)?;

@@ -1,7 +1,8 @@
-//! A short sleep of which the runtime knows nothing, for a core whose next work is near: the end of a write, an acknowledgement.
+//! A short sleep that bypasses the runtime, for a core that expects work soon, such as a write
+//! completion or an acknowledgement.
 //!
-//! To sleep in the runtime and wake again costs more than a push does: it sets and cancels timers in three rings each time. To the other tasks of the
-//! executor a core that dozes is one that works, so it does that only where they have nothing to do.
+//! Sleeping in the runtime costs more than a push, because it sets and cancels timers in three
+//! rings. A short sleep blocks the executor's other tasks, so it is used only while they are idle.
 
 use std::io;
 use std::time::Duration;
@@ -11,18 +12,20 @@ use rollcall_core::machine::Instant;
 use super::{Ringer, rt};
 use crate::sys::{self, Epoll};
 
-/// How long a core dozes before it goes to sleep: longer than a tick of the kernel at 250 Hz. For a time-out that ends before the next tick the
-/// CPU's timer is set and set back, which on a virtual machine is a tenth of what a change for one subscriber costs.
+/// The longest short sleep. It exceeds one kernel tick at 250 Hz: a timeout before the next tick
+/// reprograms the CPU's timer twice, which on a virtual machine is a tenth of the cost of a change
+/// with one subscriber.
 const DOZE_MAX: Duration = Duration::from_millis(5);
-/// Other tasks that have not run for so long are not about to.
+/// Other tasks count as idle when none has run for this long.
 const ALONE_AFTER: Duration = Duration::from_millis(50);
 
-/// When a core may doze, and what it does so on.
+/// Decides when a core may take a short sleep, and holds the epoll instance it waits on.
 pub(super) struct Dozing {
     ringer: Ringer,
     queue: Epoll,
     alone_since: Instant,
-    /// Of the last turn with work, until the core has dozed. It does so once for each: those turns see to it that the runtime gets its time.
+    /// The time of the last busy turn, cleared by the next attempt to sleep. One short sleep is
+    /// allowed per busy turn, because those turns give the runtime its time.
     worked_at: Option<Instant>,
 }
 
@@ -38,17 +41,17 @@ impl Dozing {
         })
     }
 
-    /// The core has had a turn with work.
+    /// Records a busy turn.
     pub(super) fn on_work(&mut self, now: Instant) {
         self.worked_at = Some(now);
     }
 
-    /// Dozes, if the core may. False if the bell was not rung by the end of that.
+    /// Takes a short sleep if allowed. Returns whether the core was woken.
     pub(super) async fn until_rung(&mut self) -> bool {
         let Some(now) = self.worked_at.take().filter(|&now| self.is_alone(now)) else {
             return false;
         };
-        // Whom the last turn has woken shows here.
+        // Tasks that the last turn woke run here.
         rt::yield_now().await;
         if !self.is_alone(now) {
             return false;

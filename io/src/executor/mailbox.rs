@@ -1,5 +1,5 @@
-//! Things on their way from one executor to another, where a lane of the mesh would be too much: a queue with a bound, and a counter of
-//! the kernel that wakes the other side.
+//! A bounded queue between executors with an eventfd to wake the receiver, for traffic too light to
+//! need a mesh channel.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -13,7 +13,7 @@ use super::rt;
 use crate::runtime::Readable;
 use crate::sys;
 
-/// Where they wait. Clones are the same one; one task takes them out.
+/// A queue with a single receiving task. Clones share the queue.
 pub struct Mailbox<T>(Arc<Waiting<T>>);
 
 struct Waiting<T> {
@@ -23,28 +23,28 @@ struct Waiting<T> {
 }
 
 impl<T> Mailbox<T> {
-    /// One for so many at a time.
+    /// Creates a mailbox for at most `max` items.
     pub fn new(max: usize) -> io::Result<Self> {
         let things = Mutex::default();
         let bell = sys::eventfd()?;
         Ok(Self(Arc::new(Waiting { things, max, bell })))
     }
 
-    /// Leaves something for the other executor; gives it back if too much waits there.
+    /// Queues an item, or returns it if the mailbox is full.
     pub fn put(&self, thing: T) -> Result<(), T> {
         let mut things = self.lock();
         if things.len() >= self.0.max {
             return Err(thing);
         }
-        // Bounded by what it was made for.
+        // Bounded by `max`.
         things.push_back(thing);
         drop(things);
-        // It fails only when the counter is full, and then the executor will look.
+        // The write fails only when the counter is full, and then the receiver wakes anyway.
         let _ = (&self.0.bell).write(&1_u64.to_ne_bytes());
         Ok(())
     }
 
-    /// Waits on the executor that they are for until some are there.
+    /// Waits for at least one item and returns all of them. Call it on the receiving executor.
     pub async fn next(&self) -> VecDeque<T> {
         loop {
             let things = std::mem::take(&mut *self.lock());

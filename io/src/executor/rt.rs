@@ -17,11 +17,12 @@ thread_local! {
     static OTHERS_RAN: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs a task on this executor, beside the caller.
+/// Spawns a task on this executor.
 ///
-/// It is scheduled, not run inside the caller's stack: a borrow that the caller holds cannot meet it.
+/// The task is scheduled, never run on the caller's stack, so it cannot conflict with a borrow that
+/// the caller holds.
 pub fn spawn(future: impl Future<Output = ()> + 'static) {
-    // Pinned within an async block, it would take its room twice.
+    // Boxed, because an async block would hold two copies of the future.
     let mut future = Box::pin(future);
     spawn_unnoticed(poll_fn(move |context| {
         OTHERS_RAN.set(true);
@@ -29,25 +30,26 @@ pub fn spawn(future: impl Future<Output = ()> + 'static) {
     }));
 }
 
-/// Whether a task that was spawned here has run since this was asked last.
+/// Whether a task from [`spawn`] has run since the last call.
 pub(super) fn take_others_ran() -> bool {
     OTHERS_RAN.take()
 }
 
-/// Runs a task of which [`take_others_ran`] tells nothing.
+/// Spawns a task that [`take_others_ran`] ignores.
 pub(super) fn spawn_unnoticed(future: impl Future<Output = ()> + 'static) {
     drop(runtime::spawn(future));
 }
 
-/// Runs blocking work on a thread of its own; a panic there is the result, not a caller that waits for ever.
+/// Runs blocking work on the executor's blocking thread. A panic is returned as an error, so the
+/// caller never hangs.
 pub async fn spawn_blocking<R: Send + 'static>(
     work: impl FnOnce() -> R + Send + 'static,
 ) -> thread::Result<R> {
     runtime::spawn_blocking(work).await
 }
 
-/// Runs work that may block for long on a thread made for it, so that what goes to [`spawn_blocking`] need not wait for it. Nothing if
-/// there is no thread, or the work has panicked.
+/// Runs long blocking work on a new thread, so that it does not delay [`spawn_blocking`]. Returns
+/// `None` if the thread cannot start or the work panics.
 pub async fn on_thread<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'static) -> Option<R> {
     let done = sys::eventfd().ok()?;
     let mut rung = done.try_clone().ok()?;
@@ -63,7 +65,7 @@ pub async fn on_thread<R: Send + 'static>(work: impl FnOnce() -> R + Send + 'sta
     thread.join().ok()?.ok()
 }
 
-/// The future's output, or nothing if that takes longer.
+/// The future's output, or `None` on timeout.
 pub async fn within<T>(patience: Duration, future: impl Future<Output = T>) -> Option<T> {
     let mut future = pin!(future);
     let mut timer = Timer::new(patience);
@@ -76,13 +78,13 @@ pub async fn within<T>(patience: Duration, future: impl Future<Output = T>) -> O
     .await
 }
 
-/// Waits. At most a few such timers per executor: one task may hold no more than 32,767 wakers.
+/// Sleeps. Use only a few such timers per executor: a task can hold at most 32,767 wakers.
 pub async fn sleep(duration: Duration) {
     Timer::new(duration).await;
 }
 
-/// Waits until the wall clock comes to the next multiple of the period. What beats together wakes its thread once, and what other nodes say at the
-/// same beat arrives together.
+/// Sleeps until the wall clock reaches the next multiple of `period`. Aligned timers wake the
+/// thread once, and the periodic messages of other nodes arrive together.
 pub async fn beat(period: Duration) {
     let period = u64::try_from(period.as_millis()).unwrap_or(u64::MAX);
     let past = Clock::now().wall_ms % period;

@@ -1,4 +1,4 @@
-//! What the thread for blocking work does with a file.
+//! File operations that run on the executor's blocking thread.
 
 use std::collections::BTreeMap;
 use std::fs::File as OsFile;
@@ -17,18 +17,19 @@ use super::folder::Folder;
 pub(super) struct Work {
     folder: Folder,
     directory: Arc<OsFile>,
-    /// The file it is about, if that is open.
+    /// The target file, if it is open.
     open: Option<Arc<OpenFile>>,
-    /// The files it removes. Closed by this thread before they are removed, which frees what they occupy: that can take long.
+    /// Files to remove or replace. The blocking thread closes them first, because freeing their
+    /// space can be slow.
     closed: Vec<Arc<OpenFile>>,
     operation: Operation,
 }
 
-/// How it went.
+/// The outcome of an operation.
 pub(super) struct Done {
     pub(super) result: Result<(), DiskError>,
     pub(super) buffer: Vec<u8>,
-    /// A file that was opened for it.
+    /// A file that the operation opened.
     pub(super) opened: Option<(File, Arc<OpenFile>)>,
 }
 
@@ -55,7 +56,7 @@ impl Work {
             Operation::Write { file, .. } | Operation::Sync { file } => {
                 open = files.get(file).cloned();
             }
-            // What is open under this name is not this file any more.
+            // After the replacement, the open handle would refer to the old file.
             Operation::Replace { file, .. } => closed.extend(files.remove(file)),
             Operation::Remove { files: gone } => {
                 closed.extend(gone.iter().filter_map(|file| files.remove(file)));

@@ -1,27 +1,28 @@
-//! Why a disk did not do what it was asked for.
+//! Disk errors, classified by cause.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-/// An operation that failed: what kind of trouble, and in words which file, which operation and what the kernel said.
+/// A failed disk operation. The message names the operation, the file and the OS error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct DiskError {
-    /// What can be done about it.
+    /// The class of the failure.
     pub trouble: Trouble,
     message: String,
 }
 
-/// What ails a disk.
+/// The cause of a disk error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// No room, or a quota is used up: it heals when something is removed.
+    /// The disk or a quota is full. Removing files resolves it.
     Full,
     /// Mounted read-only, as the kernel does when a file system is damaged.
     ReadOnly,
-    /// The device fails. What was written since the last sync that succeeded may be lost, even if the next one succeeds.
+    /// A device error. Data written since the last successful sync may be lost, even if the next
+    /// sync succeeds.
     Io,
-    /// Anything else, such as a directory that is gone or a permission that is missing.
+    /// Anything else, such as a missing directory or permission.
     Other,
 }
 

@@ -1,4 +1,4 @@
-//! A directory of journal files, for callers that may block: a start before its core serves, a tool, a thread for blocking work.
+//! Blocking access to a directory of journal files, for startup, tools and the blocking thread.
 
 use std::fs::{self, DirBuilder, File as OsFile, OpenOptions};
 use std::io::{self, ErrorKind, Read};
@@ -9,12 +9,12 @@ use rollcall_core::data::journal::File;
 
 use super::error::DiskError;
 
-/// What [`Folder::read`] hands out at once. A multiple of the journal's blocks (32 KiB).
+/// The chunk size of [`Folder::read`]. A multiple of the journal's block size (32 KiB).
 const CHUNK_BYTES: usize = 256 << 10;
-/// What clients publish, and what operators set, is for this user only.
+/// Only this user may read what clients publish and operators set.
 pub(super) const FILE_MODE: u32 = 0o600;
 const DIRECTORY_MODE: u32 = 0o700;
-/// Damaged files of one name that are kept.
+/// How many damaged files of one name are kept.
 const SET_ASIDE_MAX: usize = 100;
 
 /// The files of one shard. Every call blocks.
@@ -24,17 +24,17 @@ pub struct Folder {
 }
 
 impl Folder {
-    /// The directory at `path`. Nothing is touched.
+    /// Refers to the directory at `path` without accessing it.
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self { path: path.into() }
     }
 
-    /// Makes the directory, and those above it, if it is not there; it is on the medium then.
+    /// Creates the directory and its parents if needed, and fsyncs the new entries.
     pub fn make(&self) -> Result<(), DiskError> {
         make(&self.path).map_err(|error| DiskError::new("making", &self.path, &error))
     }
 
-    /// The journal files that are here, in order. Whatever else lies here is passed over; no directory is an empty one.
+    /// The journal files, sorted. Other files are ignored, and a missing directory counts as empty.
     pub fn list(&self) -> Result<Vec<File>, DiskError> {
         let failed = |error| DiskError::new("listing", &self.path, &error);
         let entries = match fs::read_dir(&self.path) {
@@ -50,7 +50,7 @@ impl Folder {
         Ok(files)
     }
 
-    /// How long a file is; one that is not there is empty.
+    /// The length of a file, or 0 if it is missing.
     pub fn len(&self, file: File) -> Result<u64, DiskError> {
         let path = self.path_of(file);
         let len = refuse_irregular(&path).and_then(|()| fs::metadata(&path));
@@ -61,7 +61,8 @@ impl Folder {
         }
     }
 
-    /// Hands out a file from its start, in chunks of a multiple of 32 KiB; only the last may be shorter. One that is not there is empty.
+    /// Reads a file in chunks whose size is a multiple of 32 KiB, except for the last. A missing
+    /// file counts as empty.
     pub fn read(&self, file: File, mut take: impl FnMut(&[u8])) -> Result<(), DiskError> {
         self.read_while(file, |chunk| {
             take(chunk);
@@ -69,13 +70,13 @@ impl Folder {
         })
     }
 
-    /// All of a small file; nothing if it is not there.
+    /// Reads a small file whole. Returns `None` if it is missing.
     pub fn read_whole(&self, file: File) -> Result<Option<Vec<u8>>, DiskError> {
         let path = self.path_of(file);
         read_if_there(&path).map_err(|error| DiskError::new("reading", &path, &error))
     }
 
-    /// As `read`, as long as `take` wants more.
+    /// Like `read`, but stops when `take` returns false.
     pub fn read_while(
         &self,
         file: File,
@@ -98,7 +99,7 @@ impl Folder {
         }
     }
 
-    /// Cuts what lies behind `len`.
+    /// Truncates a file to `len` bytes.
     pub fn truncate(&self, file: File, len: u64) -> Result<(), DiskError> {
         let path = self.path_of(file);
         let cut = || {
@@ -108,25 +109,25 @@ impl Folder {
         cut().map_err(|error| DiskError::new("truncating", &path, &error))
     }
 
-    /// Writes a whole file at once: after a crash it is there as a whole, or as it was before.
+    /// Replaces a file atomically: a crash leaves either the old or the new content.
     pub fn replace(&self, file: File, bytes: &[u8]) -> Result<(), DiskError> {
         replace(&self.path_of(file), bytes)
     }
 
-    /// Whatever was replaced or removed here is so on the medium.
+    /// Fsyncs the directory, which makes replacements and removals durable.
     pub fn sync(&self) -> Result<(), DiskError> {
         let synced = sync_directory(&self.path);
         synced.map_err(|error| DiskError::new("syncing", &self.path, &error))
     }
 
-    /// Keeps a file that cannot be read, under another name, and says which.
+    /// Renames a damaged file to preserve it, and returns its new path.
     pub fn set_aside(&self, file: File) -> Result<PathBuf, DiskError> {
         let path = self.path_of(file);
         let kept = set_aside(&path);
         kept.map_err(|error| DiskError::new("setting aside", &path, &error))
     }
 
-    /// Removes files; one that is not there is no error.
+    /// Removes files, ignoring missing ones.
     pub fn remove(&self, files: &[File]) -> Result<(), DiskError> {
         for file in files {
             let path = self.path_of(*file);
@@ -150,7 +151,7 @@ impl Folder {
         opened.map_err(|error| DiskError::new("opening", &path, &error))
     }
 
-    /// Where it is.
+    /// The directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -160,7 +161,7 @@ impl Folder {
     }
 }
 
-/// Writes a whole file at once: after a crash it is there as a whole, or as it was before.
+/// Replaces a file atomically: a crash leaves either the old or the new content.
 pub fn replace(path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
     let next = path.with_extension("next");
     let written = || {
@@ -176,7 +177,7 @@ pub fn replace(path: &Path, bytes: &[u8]) -> Result<(), DiskError> {
     written().map_err(|error| DiskError::new("replacing", path, &error))
 }
 
-/// All of a small file; nothing if it is not there.
+/// Reads a small file whole. Returns `None` if it is missing.
 pub fn read_if_there(path: &Path) -> io::Result<Option<Vec<u8>>> {
     let Some(mut file) = open_if_there(path)? else {
         return Ok(None);
@@ -186,7 +187,7 @@ pub fn read_if_there(path: &Path) -> io::Result<Option<Vec<u8>>> {
     Ok(Some(bytes))
 }
 
-/// Renames what cannot be read, so that nothing is written over it; says how it is called from then on.
+/// Renames a damaged file so that it is not overwritten, and returns its new path.
 pub fn set_aside(path: &Path) -> io::Result<PathBuf> {
     let name = |number: usize| match number {
         0 => format!("{}.damaged", path.display()),
@@ -207,7 +208,8 @@ fn open_if_there(path: &Path) -> io::Result<Option<OsFile>> {
     }
 }
 
-/// Something else under the name of a file, such as a pipe, might be waited for without end.
+/// Fails if `path` exists but is not a regular file. Opening a pipe, for example, could block
+/// forever.
 pub fn refuse_irregular(path: &Path) -> io::Result<()> {
     match fs::metadata(path) {
         Ok(metadata) if !metadata.is_file() => Err(io::Error::other("not a regular file")),
@@ -216,7 +218,7 @@ pub fn refuse_irregular(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Each directory that is made must be synced in the one above it.
+/// Creates directories recursively, and fsyncs the parent of each new one.
 fn make(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
@@ -241,7 +243,7 @@ fn sync_directory(path: &Path) -> io::Result<()> {
     OsFile::open(path)?.sync_all()
 }
 
-/// The file that has this name.
+/// Parses the name of a journal file.
 fn named(name: &str) -> Option<File> {
     let segment = name.split('.').next()?.parse().map(File::Segment);
     let files = [segment.unwrap_or(File::Manifest), File::Gap];

@@ -1,4 +1,4 @@
-//! A data directory belongs to one process at a time.
+//! The lock that gives one process exclusive use of a data directory.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write};
@@ -10,14 +10,16 @@ use std::time::{Duration, Instant};
 
 use super::folder::{FILE_MODE, Folder, refuse_irregular};
 
-/// The file that is locked. It stays, and says nothing while nobody holds it.
+/// The lock file. It is never removed, and means nothing while it is unlocked.
 const LOCK: &str = "lock";
-/// How long a start waits for the lock: the kernel closes the files of a killed process a little after its end.
+/// How long to wait for the lock. The kernel closes the files of a killed process shortly after it
+/// exits.
 const RELEASE_PATIENCE: Duration = Duration::from_millis(1_500);
-/// How often it looks.
+/// How often to retry the lock.
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// A directory that this process alone uses. The kernel gives the lock back when the process ends, however it ends.
+/// A directory locked by this process. The kernel releases the lock when the process exits for any
+/// reason.
 #[derive(Debug)]
 pub struct DataDirectory {
     path: PathBuf,
@@ -33,17 +35,17 @@ pub enum LockError {
     InUse {
         /// The directory.
         path: PathBuf,
-        /// What the other one has written about itself.
+        /// The process id in the lock file.
         pid: Option<u32>,
     },
-    /// The file system says no.
+    /// The directory cannot be created or locked.
     #[error(
         "data directory {path} cannot be used: {reason}; make it writable for this user or choose another --data-dir"
     )]
     Unusable {
         /// The directory.
         path: PathBuf,
-        /// Why.
+        /// The file system's error.
         reason: String,
     },
 }
@@ -56,7 +58,8 @@ fn lock_holder(pid: Option<u32>) -> String {
 }
 
 impl DataDirectory {
-    /// Takes the directory for this process, and makes it if it is not there. Blocks up to 1.5 s while another process has it.
+    /// Locks the directory, creating it if needed. Blocks up to 1.5 s while another process holds
+    /// the lock.
     pub fn lock(path: &Path) -> Result<Self, LockError> {
         let unusable = |reason: String| LockError::Unusable {
             path: path.to_owned(),
@@ -80,7 +83,7 @@ impl DataDirectory {
         })
     }
 
-    /// Where it is.
+    /// The directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -90,14 +93,15 @@ impl DataDirectory {
         self.was_used
     }
 
-    /// The permissions of the directory, if other users have any: what is in it says who publishes what.
+    /// The directory's mode, if other users have any access. Its files reveal who publishes what.
     pub fn is_open_to_others(&self) -> Option<u32> {
         let mode = fs::metadata(&self.path).ok()?.mode() & 0o777;
         (mode & 0o077 != 0).then_some(mode)
     }
 }
 
-/// The locked file, with our number in it; nothing if another process keeps it.
+/// Locks the file and writes this process's id into it. Returns `None` if another process keeps the
+/// lock.
 fn take(path: &Path) -> io::Result<Option<File>> {
     refuse_irregular(path)?;
     let mut options = OpenOptions::new();
@@ -114,7 +118,7 @@ fn take(path: &Path) -> io::Result<Option<File>> {
             Err(TryLockError::Error(error)) => return Err(error),
         }
     }
-    // The number is for people only; a disk without room for it is no reason not to start.
+    // The id is only informational, so a full disk must not prevent startup.
     let _ = file.set_len(0);
     let _ = writeln!(file, "{}", process::id());
     Ok(Some(file))
@@ -134,7 +138,8 @@ mod tests {
 
     const IN_CHILD: &str = "ROLLCALL_TEST_HOLDS";
 
-    /// Runs `test` in a process of its own, which finds the directory in its environment. It lives until its standard input ends.
+    /// Runs `test` in a child process, with the directory in its environment. The child lives until
+    /// its standard input closes.
     fn child(test: &str, directory: &Path) -> Child {
         let mut child = Command::new(env::current_exe().expect("this test"));
         child.args(["--exact", "--nocapture", test]);

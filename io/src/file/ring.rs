@@ -1,8 +1,15 @@
-//! A ring of one operation: writes and syncs that the core waits for without standing still.
+//! The journal's writes and syncs on a private io_uring, one at a time, without blocking the core.
 //!
-//! The kernel writes with its own worker on the core's CPU, or at once where the file system can promise not to block (XFS, Btrfs).
-//! Measured on one CPU with ext4, 300 bytes, otherwise idle: 10 us and 7 us of CPU per write, of which 2.4 us are the write itself; a
-//! thread of our own takes 17 us and 22 us, and 54 us and 70 us when it runs on another CPU; the runtime's ring 27 us and 23 us.
+//! The kernel writes with a worker on the core's CPU, or inline if the file system can guarantee
+//! not to block (XFS, Btrfs). Measured on one otherwise idle CPU with ext4, for a 300-byte write,
+//! of which the write itself takes 2.4 us:
+//!
+//! | Method | Latency | CPU |
+//! |---|---|---|
+//! | this ring | 10 us | 7 us |
+//! | a dedicated thread | 17 us | 22 us |
+//! | the same on another CPU | 54 us | 70 us |
+//! | the runtime's ring | 27 us | 23 us |
 
 use std::ffi::CString;
 use std::fs::File as OsFile;
@@ -17,10 +24,10 @@ use super::{Ended, Steps};
 use crate::sys;
 use crate::sys::build_ring;
 
-/// One operation at a time, and room for one that could not be handed over at once.
+/// One operation at a time, plus room for one that could not be submitted at once.
 const ENTRIES: u32 = 2;
 
-/// What the kernel is doing, with the memory that it reads.
+/// The operation in the kernel, with the memory that it reads.
 enum UnderWay {
     Open { _path: CString },
     Allocate,
@@ -28,16 +35,16 @@ enum UnderWay {
     Sync,
 }
 
-/// A ring for one operation at a time. Lives and dies on the core's thread.
+/// A ring for one operation at a time. It is created, used and dropped on the core's thread.
 pub(super) struct FileRing {
     ring: IoUring,
     under_way: Option<UnderWay>,
 }
 
 impl FileRing {
-    /// A ring that writes to `bell` (an eventfd) once [`Steps::prepare_sleep`] said so.
+    /// Creates a ring that signals the given eventfd after [`Steps::prepare_sleep`].
     pub(super) fn new(bell: BorrowedFd<'_>) -> io::Result<Self> {
-        // Kernels before 6.1 lack what the network ring needs; any ring does here.
+        // Kernels before 6.1 lack the network ring's flags, but any ring works here.
         let mut ring = build_ring(ENTRIES, 2 * ENTRIES).or_else(|_| IoUring::new(ENTRIES))?;
         ring.submitter().register_eventfd(bell.as_raw_fd())?;
         ring.completion().disable_eventfd();
@@ -50,20 +57,22 @@ impl FileRing {
     #[expect(unsafe_code, reason = "the kernel follows the entry's pointers")]
     fn start(&mut self, entry: squeue::Entry, under_way: UnderWay) {
         assert!(self.under_way.is_none(), "one operation at a time");
-        // SAFETY: what the entry points to is on the heap and owned by `under_way`, which stays until the completion or is leaked.
+        // SAFETY: the entry points to heap memory owned by `in_flight`, which is kept until the
+        // completion arrives, or else leaked.
         let pushed = unsafe { self.ring.submission().push(&entry) };
         pushed.expect("room for one entry, as there is never a second");
         self.under_way = Some(under_way);
         self.enter();
     }
 
-    /// Starts what waits, and lets the kernel post what it has for us. No call if there is nothing of either.
+    /// Submits queued entries and lets the kernel post completions. Makes no system call if there
+    /// are neither.
     fn enter(&mut self) {
         let submissions = self.ring.submission();
         let has_work = !submissions.is_empty() || submissions.taskrun();
         drop(submissions);
         if has_work {
-            // Busy, interrupted or out of memory: the entry stays queued and goes with the next call.
+            // On EBUSY, EINTR or ENOMEM the entry stays queued for the next call.
             let _ = self.ring.submit();
         }
     }
@@ -125,7 +134,8 @@ impl Steps for FileRing {
             return true;
         }
         self.ring.completion().enable_eventfd();
-        // The kernel looks at that flag after it has posted; we look for what is posted after we set it.
+        // The kernel checks the flag after posting a completion, so check for completions after
+        // setting the flag.
         fence(Ordering::SeqCst);
         let submissions = self.ring.submission();
         let nothing_waits = submissions.is_empty() && !submissions.taskrun();
@@ -140,7 +150,7 @@ impl Steps for FileRing {
 
 impl Drop for FileRing {
     fn drop(&mut self) {
-        // The kernel may still read it: leaking it is the safe end.
+        // The kernel may still read this memory, so it must be leaked.
         std::mem::forget(self.under_way.take());
     }
 }

@@ -17,7 +17,7 @@ pub(super) enum Ended {
 pub(super) trait Steps {
     /// Opens a file for writing, and creates it if it is missing.
     fn open(&mut self, directory: &Arc<OsFile>, name: CString);
-    /// Reserves so many bytes from offset `at` on, without changing the file's length.
+    /// Reserves `bytes` bytes from offset `at`, without changing the file's length.
     fn allocate(&mut self, file: &Arc<OsFile>, at: u64, bytes: u64);
     /// Writes `bytes[from..]` at offset `at`.
     fn write(&mut self, file: &Arc<OsFile>, at: u64, bytes: Vec<u8>, from: usize);
@@ -25,6 +25,6 @@ pub(super) trait Steps {
     fn sync(&mut self, file: &Arc<OsFile>);
     /// The result of the current step, if it has ended.
     fn poll(&mut self) -> Option<Ended>;
-    /// Makes the end of the current step ring the bell. False if it has ended already.
+    /// Makes the end of the current step wake the core. Returns false if it has already ended.
     fn prepare_sleep(&mut self) -> bool;
 }

@@ -1,4 +1,4 @@
-//! Real files: what a core is told of them, and what lies on the disk then.
+//! Tests on real files: the results a core receives, and the contents on disk.
 
 use std::fs;
 use std::future::Future;
@@ -206,7 +206,8 @@ fn an_end_rings_the_bell() {
         took
     });
 
-    // Without a ring, every write would wait 100 ms for the bell's pulse. Load may delay some, but not all.
+    // Without a wake-up, every write would wait 100 ms for the periodic one. Load may delay some
+    // writes, but not all.
     took.sort();
     assert!(took[4] < Duration::from_millis(50), "{took:?}");
 }

@@ -1,4 +1,4 @@
-//! What is to be said to one client by itself, and the word that its connection is over.
+//! The send queue of one gRPC client, which also carries the request to close its connection.
 
 use std::cell::{Cell, RefCell};
 use std::future::{Future, poll_fn};
@@ -14,7 +14,7 @@ use rollcall_core::protocol::nacos::Message;
 use crate::executor::Ringer;
 use crate::net::EndedBy;
 
-/// Connections for which there is something to do, each once.
+/// The connections that need flushing, each listed once.
 #[derive(Debug)]
 pub(super) struct Agenda {
     ringer: Ringer,
@@ -38,26 +38,26 @@ impl Agenda {
     }
 }
 
-/// Something to say.
+/// A message waiting to be sent.
 #[derive(Debug)]
 pub(super) enum Word {
-    /// On the client's stream.
+    /// A message on the client's stream, with an optional tag.
     Told(Message, Option<u32>),
-    /// To a question.
+    /// The response to a call.
     Answered(u32, Message),
 }
 
-/// The way to one client.
+/// The send queue of one client.
 #[derive(Debug, Default)]
 pub struct Line {
-    /// Where it says that it has something to say; nowhere for a client that holds no connection.
+    /// Where to schedule a flush. `None` for a client without a connection.
     agenda: Option<(Rc<Agenda>, ConnectId)>,
     is_listed: Cell<bool>,
     waiting: RefCell<Vec<Word>>,
-    /// Bytes that it is to be told.
+    /// The bytes of stream messages not yet written.
     owed: Cell<usize>,
     was_full: Cell<bool>,
-    /// Since when the client takes nothing.
+    /// Since when the client has read nothing.
     waits_since: Cell<Option<Instant>>,
     cut_by: Cell<Option<EndedBy>>,
     connection: RefCell<Option<Waker>>,
@@ -71,33 +71,34 @@ impl Line {
         }
     }
 
-    /// Whether more may be said before the client took some of it. If not, the service hears when it may.
+    /// Whether another message may be queued. If not, the service is notified when there is room.
     pub fn has_room(&self) -> bool {
         let has_room = self.owed.get() < limits::OWED_BYTES_MAX;
         self.was_full.set(self.was_full.get() || !has_room);
         has_room
     }
 
-    /// Says something; the service hears when what has a number has left.
+    /// Queues a stream message. If it has a `number`, the service is notified when it has been
+    /// sent.
     pub fn say(&self, message: Message, number: Option<u32>) {
         self.owed.set(self.owed.get() + message.len());
         self.wait(Word::Told(message, number));
     }
 
-    /// Answers a question.
+    /// Queues the response to a call.
     pub(super) fn answer(&self, call: u32, message: Message) {
         self.wait(Word::Answered(call, message));
     }
 
     fn wait(&self, word: Word) {
         if self.cut_by.get().is_none() {
-            // Bounded by whoever asks for room first, and by the calls.
+            // Bounded by the senders, which check for room first, and by the limit on calls.
             self.waiting.borrow_mut().push(word);
             self.list();
         }
     }
 
-    /// Has the server look at this connection.
+    /// Schedules this connection for the next flush.
     pub(super) fn list(&self) {
         if let Some((agenda, connection)) = &self.agenda
             && !self.is_listed.replace(true)
@@ -108,19 +109,19 @@ impl Line {
         }
     }
 
-    /// What is to be said; it is listed no more.
+    /// Takes the queued messages and clears the scheduled flag.
     pub(super) fn take(&self) -> Vec<Word> {
         self.is_listed.set(false);
         self.waiting.take()
     }
 
-    /// How long the client has taken nothing of what is said to it.
+    /// How long the client has read none of its pending output.
     pub fn stalled_for(&self) -> Duration {
         let since = self.waits_since.get();
         since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// Ends the connection. The first word counts.
+    /// Closes the connection. The first reason is kept.
     pub fn cut(&self, ended_by: EndedBy) {
         if self.cut_by.get().is_none() {
             self.cut_by.set(Some(ended_by));
@@ -131,7 +132,7 @@ impl Line {
         }
     }
 
-    /// Whether the connection is over, or about to be.
+    /// Whether the connection is closed or closing.
     pub fn is_cut(&self) -> bool {
         self.cut_by.get().is_some()
     }
@@ -140,7 +141,7 @@ impl Line {
         self.cut_by.get()
     }
 
-    /// The future's output, or whose doing it is that the connection ended before.
+    /// The future's output, or the reason if the connection closes first.
     pub async fn unless_cut<T>(&self, future: impl Future<Output = T>) -> Result<T, EndedBy> {
         let mut future = pin!(future);
         poll_fn(|context| {
@@ -153,7 +154,8 @@ impl Line {
         .await
     }
 
-    /// Whether something waits for the client, which took some of what there was if it `has_taken`.
+    /// Updates the stall timer from whether output is still pending and whether the client read
+    /// any.
     pub(super) fn waits(&self, waits: bool, has_taken: bool) {
         match (waits, self.waits_since.get()) {
             (true, Some(_)) if !has_taken => {}
@@ -162,7 +164,7 @@ impl Line {
         }
     }
 
-    /// So many bytes less are owed. True if somebody waits for that.
+    /// Records that `bytes` were written. Returns true if a sender was waiting for the room.
     pub(super) fn took(&self, bytes: usize) -> bool {
         self.owed.set(self.owed.get() - bytes);
         self.owed.get() < limits::OWED_BYTES_MAX && self.was_full.replace(false)

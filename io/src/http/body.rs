@@ -1,7 +1,8 @@
-//! The body of an answer: whole, or produced while it is sent.
+//! A response body: complete, or produced while it is sent.
 //!
-//! A producer is polled by the connection that sends it, so it needs no task of its own, and it goes on only when its last
-//! piece was taken: an answer over a million rows holds one piece in memory, and a slow reader slows only its own producer.
+//! The connection polls the producer, which therefore needs no task, and resumes only when its last
+//! piece was taken. A response of a million rows holds one piece in memory, and a slow reader slows
+//! only its own producer.
 
 use std::cell::RefCell;
 use std::convert::Infallible;
@@ -14,7 +15,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 
-/// The body of an answer.
+/// A response body.
 pub struct Body(Kind);
 
 enum Kind {
@@ -28,10 +29,11 @@ enum Kind {
 
 /// The piece that waits to be sent.
 type Slot = Rc<RefCell<Option<Bytes>>>;
-/// `None` when it has ended.
+/// `None` once the producer has finished.
 type Producer = Option<Pin<Box<dyn Future<Output = Result<(), Interrupted>>>>>;
 
-/// Why a produced body ended early. The connection is cut, so that the peer cannot take the part for the whole.
+/// Why a produced body ended early. The connection is closed, so that the client cannot mistake the
+/// body for complete.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Interrupted(pub String);
@@ -41,7 +43,7 @@ pub struct Interrupted(pub String);
 pub struct Sink(Slot);
 
 impl Sink {
-    /// Hands over a piece and waits until the one before it was taken.
+    /// Waits until the previous piece was taken, then hands over this one.
     pub async fn send(&mut self, piece: Bytes) {
         if piece.is_empty() {
             return;
@@ -60,7 +62,7 @@ impl Sink {
 }
 
 impl Body {
-    /// A body that is there already.
+    /// A complete body.
     pub fn whole(bytes: impl Into<Bytes>) -> Self {
         Self(Kind::Whole(Some(bytes.into())))
     }
@@ -70,8 +72,9 @@ impl Body {
         Self::whole(Bytes::new())
     }
 
-    /// A body that `produce` makes while it is sent. Waits for the first piece: what fails before is an error here, not a cut
-    /// connection, and what is over with the first piece has a content length.
+    /// A body that `produce` writes while it is sent. Waits for the first piece, so an earlier
+    /// failure is returned here instead of closing the connection, and a body of one piece has a
+    /// content length.
     pub async fn produced<P>(produce: impl FnOnce(Sink) -> P) -> Result<Self, Interrupted>
     where
         P: Future<Output = Result<(), Interrupted>> + 'static,
@@ -90,7 +93,8 @@ impl Body {
         Ok(Self::whole(only))
     }
 
-    /// The same where nobody knows of an end: the connection is for this alone from here on, and costs little while there is nothing to say.
+    /// Marks a produced body as an endless stream. The connection then serves only this response,
+    /// and costs little while idle.
     #[must_use]
     pub fn endless(mut self) -> Self {
         if let Kind::Produced { is_endless, .. } = &mut self.0 {
@@ -104,7 +108,7 @@ impl Body {
     }
 }
 
-/// Ready when there is a piece to send, or when there will be none.
+/// Ready when a piece is available or the producer has finished.
 fn poll_producer(
     producer: &mut Producer,
     slot: &Slot,

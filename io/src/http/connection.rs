@@ -1,4 +1,4 @@
-//! One HTTP connection: hyper's state machine, a watch over its patience, and an end that loses no answer.
+//! One HTTP connection: hyper's state machine, its timeouts, and a close that loses no response.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -30,14 +30,14 @@ use crate::runtime::{TcpStream, Timer};
 use crate::stream::{another_handle, shut_down};
 use crate::tls::{FIRST_BYTE, PortTls, Shown};
 
-/// Where a connection came from, and how.
+/// The addresses and TLS state of a connection.
 #[derive(Clone)]
 pub(super) struct Origin {
     pub(super) peer: SocketAddr,
     pub(super) local: SocketAddr,
-    /// What it speaks, if not in the clear.
+    /// The port's TLS settings, if this connection uses TLS.
     pub(super) tls: Option<PortTls>,
-    /// Whose certificate the client has shown.
+    /// The client's certificate, if it presented one.
     pub(super) shown: Option<Arc<Shown>>,
 }
 
@@ -70,7 +70,7 @@ pub(super) async fn serve<S: Service>(
     go_on(stream, Bytes::new(), place, progress, origin, service).await;
 }
 
-/// Serves one that another server has begun to serve.
+/// Serves a connection that another server handed off.
 pub(super) async fn resume<S: Service>(
     moving: Moving,
     place: Place,
@@ -87,7 +87,7 @@ pub(super) async fn resume<S: Service>(
     }
 }
 
-/// Serves a connection of which some bytes are read already.
+/// Serves a connection, starting with the bytes in `unread`.
 async fn go_on<S: Service>(
     stream: Stream,
     unread: Bytes,
@@ -106,8 +106,8 @@ async fn go_on<S: Service>(
     match end {
         End::Http2(unread) => {
             drop(place);
-            // The runtime closes its own handle, which ends nothing while there is another.
-            // Those who speak HTTP/2 behind TLS have a port of their own.
+            // The runtime closes its own descriptor, but the duplicate keeps the socket open.
+            // HTTP/2 over TLS has a separate port.
             if let Stream::Plain(stream) = &*wire.stream.borrow()
                 && let Ok(socket) = another_handle(stream)
             {
@@ -140,7 +140,8 @@ async fn go_on<S: Service>(
     shut_down(wire.stream.borrow().socket(), Shutdown::Both);
 }
 
-/// Learns from its first byte whether a client speaks TLS, and agrees on keys with it then, within the time that a head may take.
+/// Detects TLS from the first byte and completes the handshake, within the timeout for a request
+/// head.
 async fn meet(stream: TcpStream, tls: &PortTls, place: &Place) -> Result<Stream, String> {
     let meeting = async {
         let mut first = [0];
@@ -177,28 +178,30 @@ async fn meet(stream: TcpStream, tls: &PortTls, place: &Place) -> Result<Stream,
     .await
 }
 
-/// How a conversation ended.
+/// Why hyper stopped serving a connection.
 enum End {
-    /// hyper has said all it had to say, be it an answer or that the request was bad.
+    /// hyper has sent its last response, which may be an error for a bad request.
     Over,
-    /// The peer speaks HTTP/2; these bytes of it were read.
+    /// The client speaks HTTP/2. These bytes were already read.
     Http2(Bytes),
-    /// The server there answers what is asked next; these bytes are its to read.
+    /// The other server handles the next request, starting with these bytes.
     Elsewhere(Passage, Bytes),
-    /// This answer has no end.
+    /// This response is an endless stream.
     Endless(Box<Response>),
-    /// Our patience ended.
+    /// The connection timed out or was evicted, or the server is stopping.
     Cut(&'static str),
 }
 
-/// How a connection goes on without hyper, which keeps two buffers of 8 KiB for each.
+/// Set by a request handler to continue the connection without hyper, which keeps two 8 KiB buffers
+/// per connection.
 type Going = Cell<Option<End>>;
 
 async fn converse<S: Service>(wire: &Wire, place: &Place, origin: &Origin, service: &S) -> End {
     let places = place.places();
     let limits = &places.limits;
     let going = Going::default();
-    // hyper keeps room for an answer that is being made as long as the connection lasts: in a box it takes some only then.
+    // hyper reserves space for the response future for the connection's lifetime. Boxed, it takes
+    // memory only during a request.
     let respond = service_fn(|request| {
         let origin = origin.clone();
         Box::pin(respond(
@@ -215,7 +218,8 @@ async fn converse<S: Service>(wire: &Wire, place: &Place, origin: &Origin, servi
         .max_buf_size(limits.head_bytes.max(HTTP_HEAD_BYTES_MAX))
         .max_header_size(limits.head_bytes)
         .max_headers(HTTP_HEADERS_MAX)
-        // Whoever has said all it had to say still waits for the answer, and what it asked for is done to its end.
+        // A client that has closed its write side still awaits the response, and its request must
+        // run to completion.
         .half_close(true)
         .serve_connection(wire.clone(), respond);
     let mut watch = Watch::over(limits);
@@ -234,7 +238,7 @@ async fn converse<S: Service>(wire: &Wire, place: &Place, origin: &Origin, servi
             Poll::Pending => {}
         }
         if let Some(end) = going.take() {
-            // What was answered before is on its way first.
+            // Flush earlier responses first.
             if wire.owes_nothing(context) {
                 return Poll::Ready(end);
             }
@@ -263,7 +267,7 @@ async fn converse<S: Service>(wire: &Wire, place: &Place, origin: &Origin, servi
     }
 }
 
-/// Looks at a connection's progress now and then.
+/// Checks a connection's timeouts periodically.
 pub(super) struct Watch<'a> {
     limits: &'a HttpLimits,
     tick: Duration,
@@ -282,7 +286,7 @@ impl<'a> Watch<'a> {
         }
     }
 
-    /// Ready with the reason when the peer has used up our patience.
+    /// Ready with the reason when the client has timed out.
     pub(super) fn poll(
         &mut self,
         context: &mut Context<'_>,
@@ -340,7 +344,7 @@ async fn respond<S: Service>(
     }))
 }
 
-/// Decides on the head alone first, so that whoever is refused sends no body and holds no memory.
+/// Admits on the head alone, so that a refused client sends no body and holds no memory.
 async fn answer<S: Service>(
     request: hyper::Request<Incoming>,
     Origin {
@@ -375,7 +379,7 @@ async fn answer<S: Service>(
         Admitted::There(passage) => {
             let first = written(&head, &body).into();
             going.set(Some(End::Elsewhere(passage, first)));
-            // The connection leaves before anything is answered.
+            // The connection is handed off, so this server sends no response.
             return pending().await;
         }
     };
@@ -393,7 +397,7 @@ async fn answer<S: Service>(
     service.answer(known, request).await
 }
 
-/// The body of an answer on its way; the connection waits for its next request when it is gone.
+/// A response body being sent. Dropping it marks the connection idle.
 struct Sent {
     body: Body,
     progress: Rc<Progress>,
@@ -425,7 +429,7 @@ impl Drop for Sent {
     }
 }
 
-/// The whole body, or the answer that says why not.
+/// Reads the whole body, or returns the error response.
 async fn receive(body: Incoming, limit: usize) -> Result<Bytes, Response> {
     let too_long = || {
         let text =
@@ -454,7 +458,8 @@ fn refusal(status: StatusCode, text: String) -> Response {
     response
 }
 
-/// What the peer still sends cannot be told from a next request.
+/// Closes the connection after the response, because an unread body could not be told apart from
+/// the next request.
 fn close_after(response: &mut Response) {
     let headers = response.headers_mut();
     headers.insert(CONNECTION, HeaderValue::from_static("close"));
@@ -463,8 +468,8 @@ fn close_after(response: &mut Response) {
 const LINGER: Duration = Duration::from_millis(500);
 const LINGER_READS: usize = 64;
 
-/// Reads a little of what the peer still sends after our last byte: closing over unread bytes would be a reset, and a reset
-/// takes an answer away that the peer has not read yet. A server that stops does not wait for peers to hang up.
+/// Briefly discards input after the last response. Closing with unread bytes sends a reset, which
+/// destroys a response that the client has not read yet. A stopping server does not wait.
 async fn linger(wire: &Wire, place: &Place) {
     shut_down(wire.stream.borrow().socket(), Shutdown::Write);
     let mut timer = Timer::new(LINGER);

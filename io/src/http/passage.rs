@@ -1,11 +1,11 @@
-//! The way between two servers on different executors, by which a connection goes to the one that answers what it asks next.
+//! Hands a connection to the server on another executor that handles its next request.
 //!
 //! ```text
-//! request ──► whose path is it? ──► ours: answered here
-//!                    └─► theirs: socket, keys of TLS, and the request as it came ──► read and answered there, and all that follows
+//! request ──► which server has the path? ──► this one: handled here
+//!                    └─► the other: it gets the socket, the TLS state and the request, and keeps them
 //! ```
 //!
-//! So a port can have paths of both, and neither carries what the other says.
+//! One port can thus serve the paths of both servers, and neither proxies for the other.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -24,7 +24,7 @@ use crate::executor::Mailbox;
 use crate::runtime;
 use crate::stream::another_handle;
 
-/// One end of the way. Clones are the same end, at which one server takes connections in.
+/// One end of a handoff channel. Clones refer to the same end, and one server receives from it.
 #[derive(Clone, Debug)]
 pub struct Passage {
     here: Mailbox<Moving>,
@@ -32,7 +32,7 @@ pub struct Passage {
 }
 
 impl Passage {
-    /// Both ends.
+    /// Creates both ends.
     pub fn new() -> io::Result<[Self; 2]> {
         let here = Mailbox::new(limits::HTTP_MOVING_MAX)?;
         let there = Mailbox::new(limits::HTTP_MOVING_MAX)?;
@@ -43,7 +43,7 @@ impl Passage {
         Ok([Self { here, there }, other])
     }
 
-    /// Has the other server go on with a connection, of which these bytes are read.
+    /// Hands a connection and its already read bytes to the other server.
     pub(super) fn give(&self, stream: Stream, unread: Bytes, origin: Origin) -> io::Result<()> {
         let (socket, keys) = match stream {
             Stream::Plain(stream) => (another_handle(&stream)?, None),
@@ -67,10 +67,10 @@ impl Passage {
     }
 }
 
-/// A connection between two executors.
+/// A connection in transit between executors.
 pub(super) struct Moving {
     socket: TcpStream,
-    /// What was agreed on with a client that speaks TLS.
+    /// The TLS session, if there is one.
     keys: Option<Box<ServerConnection>>,
     unread: Bytes,
     origin: Origin,
@@ -81,7 +81,7 @@ impl Moving {
         self.origin.peer.ip()
     }
 
-    /// The same connection on this executor.
+    /// Registers the connection with this executor.
     pub(super) async fn arrive(self) -> io::Result<(Stream, Bytes, Origin)> {
         let Self {
             socket,
@@ -92,7 +92,7 @@ impl Moving {
         let socket = runtime::TcpStream::from_std(socket)?;
         let stream = match (keys, &origin.tls) {
             (Some(keys), Some(tls)) => {
-                // The conversation that begins here gives way to the one that was begun before it has said a word.
+                // Replace the new TLS session with the established one before it sends anything.
                 let met = tls.acceptor().accept_with(socket, |begun| *begun = *keys);
                 Stream::Tls(Box::new(met.await?))
             }
@@ -101,7 +101,7 @@ impl Moving {
         Ok((stream, unread, origin))
     }
 
-    /// Says so much to a client for which there is no place, as far as its socket takes it at once.
+    /// Sends a refusal to a plaintext client, without blocking.
     pub(super) fn refuse(mut self, why: &[u8]) {
         if self.keys.is_none() && self.socket.set_nonblocking(true).is_ok() {
             let _ = self.socket.write_all(why);
@@ -117,14 +117,14 @@ impl fmt::Debug for Moving {
     }
 }
 
-/// A whole request as whoever answers it reads it.
+/// Serializes a complete request for the other server to parse.
 pub(super) fn written(head: &RequestHead, body: &[u8]) -> Vec<u8> {
     let mut text = Vec::new();
     let mut say = |parts: [&[u8]; 4]| parts.iter().for_each(|part| text.extend_from_slice(part));
     let first = format!("{} {} {:?}", head.method, head.uri, head.version);
     say([first.as_bytes(), b"\r\n", b"", b""]);
     for (name, value) in &head.headers {
-        // The body is whole.
+        // The body is already complete, so its framing headers are replaced.
         if ![CONTENT_LENGTH, TRANSFER_ENCODING, EXPECT].contains(name) {
             say([name.as_ref(), b": ", value.as_bytes(), b"\r\n"]);
         }

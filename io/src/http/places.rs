@@ -1,8 +1,8 @@
-//! The places of a port: who holds one, and who gives one up so that a newcomer is answered.
+//! The connection permits of a port, and which connection is evicted for a new one.
 //!
-//! A connection between requests holds nothing that its peer could not open again, so it is the first to go, the longest
-//! waiting before all others. What is being answered stays. Only so many answers at a time are for ordinary requests; the
-//! rest of the places is for what must be answered always.
+//! A client can reopen an idle connection at no loss, so those are evicted first, the
+//! longest-waiting one first. Connections with a request in progress stay. Ordinary requests may
+//! use only some of the permits; the rest are reserved for vital requests.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -26,12 +26,12 @@ pub(super) struct Places {
     crowds: RefCell<BTreeMap<IpAddr, Rc<Tally>>>,
 }
 
-/// What would take long to count anew for each request.
+/// Running counts, which would be slow to recompute for each request.
 #[derive(Default)]
 pub(super) struct Tally {
-    /// Connections, without those that are leaving.
+    /// Connections, excluding those being evicted.
     staying: Cell<usize>,
-    /// Those of which an ordinary request is being answered.
+    /// Connections with an ordinary request in progress.
     at_work: Cell<usize>,
 }
 
@@ -48,11 +48,11 @@ impl Tally {
 /// How a server is being stopped.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stop {
-    /// Not at all.
+    /// The server is running.
     No,
-    /// Requests that were begun are answered.
+    /// Requests in progress may finish.
     Orderly,
-    /// The patience for that has ended.
+    /// The timeout for a graceful stop has expired.
     AtOnce,
 }
 
@@ -67,8 +67,8 @@ struct Open {
 }
 
 impl Open {
-    /// How early this one has to go: who stands in the way of nothing but itself before who takes an answer slowly, the longest
-    /// waiting first. Nothing for what is at work.
+    /// The sort key for eviction: waiting connections before slow readers, and the oldest first.
+    /// `None` for a busy or already evicted connection.
     fn turn_to_go(&self) -> Option<(bool, Instant)> {
         let progress = &self.progress;
         let stalled = progress.stalled_since();
@@ -115,11 +115,13 @@ impl Places {
         }
     }
 
-    /// A place for a connection from `peer`. Another may have to leave for it; none is had where all are at work.
+    /// A permit for a connection from `peer`, possibly by evicting another. `None` if all
+    /// connections are busy.
     pub(super) fn take(self: &Rc<Self>, peer: IpAddr, progress: &Rc<Progress>) -> Option<Place> {
         let crowd = crowd(peer);
         let of_crowd = Rc::clone(self.crowds.borrow_mut().entry(crowd).or_default());
-        // An address that has its share makes room itself, so that it never takes the places of others.
+        // An address at its limit evicts one of its own connections, so that it does not displace
+        // other clients.
         if of_crowd.staying.get() >= self.limits.connections_per_address {
             self.send_away(|open| open.crowd == crowd);
         }
@@ -144,7 +146,7 @@ impl Places {
         Some(Place { places, key })
     }
 
-    /// Has the first one leave whose turn it is; says whether there is one.
+    /// Evicts the first candidate that matches the filter. Returns whether there was one.
     fn send_away(&self, of: impl Fn(&Open) -> bool) -> bool {
         let mut open = self.open.borrow_mut();
         let candidates = open.iter_mut().filter(|(_, open)| of(open));
@@ -162,7 +164,7 @@ impl Places {
         true
     }
 
-    /// The tally of an address goes with its last connection.
+    /// Removes an address's counts with its last connection.
     fn forget_if_gone(&self, crowd: IpAddr) {
         if let Entry::Occupied(tally) = self.crowds.borrow_mut().entry(crowd)
             && (tally.get().staying.get(), tally.get().at_work.get()) == (0, 0)
@@ -178,7 +180,8 @@ impl Places {
     }
 }
 
-/// Whom an address stands for. Whoever has one IPv6 address as a rule has its whole /64.
+/// The key for per-address limits. IPv6 addresses are grouped by /64, which one client usually
+/// controls.
 fn crowd(peer: IpAddr) -> IpAddr {
     match peer.to_canonical() {
         IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() & (u128::MAX << 64)).into(),
@@ -186,7 +189,7 @@ fn crowd(peer: IpAddr) -> IpAddr {
     }
 }
 
-/// One of the places; given back on drop.
+/// A connection's permit, released on drop.
 pub(super) struct Place {
     places: Rc<Places>,
     key: usize,
@@ -197,7 +200,7 @@ impl Place {
         &self.places
     }
 
-    /// Whom to wake when the connection has to end.
+    /// Registers the waker to call when the connection must end.
     pub(super) fn remember(&self, waker: &Waker) {
         let known = &mut self.places.open.borrow_mut()[self.key].waker;
         if !known.as_ref().is_some_and(|known| known.will_wake(waker)) {
@@ -205,12 +208,12 @@ impl Place {
         }
     }
 
-    /// Whether a newcomer was promised this place.
+    /// Whether this connection is being evicted for a new one.
     pub(super) fn is_leaving(&self) -> bool {
         self.places.open.borrow()[self.key].is_leaving
     }
 
-    /// Begins an answer, if there is room for one more of its kind.
+    /// Starts handling a request. Returns false if too many of its kind are in progress.
     pub(super) fn begin_answer(&self, urgency: Urgency) -> bool {
         let open = self.places.open.borrow();
         let me = &open[self.key];

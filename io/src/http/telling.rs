@@ -1,4 +1,4 @@
-//! An answer that has no end: whoever asked is told what there is for as long as it listens. An idle listener holds no buffer.
+//! Sends an endless response for as long as the client listens. An idle stream holds no buffer.
 
 use std::fmt::Write as _;
 use std::future::poll_fn;
@@ -16,7 +16,8 @@ use super::connection::Watch;
 use super::places::{Place, Stop};
 use super::wire::{Phase, Wire};
 
-/// Tells it all, until there is no more, or nobody listens. An error says why it ended before.
+/// Streams the response until it ends or the client disconnects. An error is the reason for closing
+/// earlier.
 pub(super) async fn tell(
     wire: &Wire,
     place: &Place,
@@ -40,7 +41,7 @@ pub(super) async fn tell(
         if place.is_leaving() {
             return Poll::Ready(Err("evicted for a new connection"));
         }
-        // Whoever listens asks another node then.
+        // The client then reconnects to another node.
         if places.stopping() != Stop::No {
             return Poll::Ready(Err("stopping"));
         }
@@ -49,7 +50,7 @@ pub(super) async fn tell(
     .await
 }
 
-/// The head as it is sent: the end of the connection is the end of the answer.
+/// Serializes the head. The body ends when the connection closes.
 fn begin(mut response: Response) -> (Bytes, Body) {
     let headers = response.headers_mut();
     headers.insert(CONNECTION, HeaderValue::from_static("close"));
@@ -65,19 +66,20 @@ fn begin(mut response: Response) -> (Bytes, Body) {
 struct Telling {
     wire: Wire,
     body: Body,
-    /// The rest of a piece.
+    /// The unsent rest of the current piece.
     unsent: Bytes,
-    /// Whether the peer can say something yet.
+    /// Whether the client's write side is still open.
     is_heard: bool,
 }
 
 impl Telling {
-    /// Ready when it is over.
+    /// Ready when the stream has ended.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         if self.is_heard
             && let Poll::Ready(said) = self.wire.poll_next(context, &mut [0])
         {
-            // Whoever says no more may still listen; whoever asks for something else does not.
+            // A client that half-closes may still be listening. One that sends another request is
+            // not.
             self.is_heard = false;
             if !matches!(said, Ok(0)) {
                 return Poll::Ready(());
@@ -91,7 +93,7 @@ impl Telling {
                     }
                     Poll::Ready(_) => return Poll::Ready(()),
                     Poll::Pending => {
-                        // What fails now fails again with the next piece.
+                        // A failure here recurs with the next piece.
                         let _ = Pin::new(&mut self.wire).poll_flush(context);
                         return Poll::Pending;
                     }

@@ -1,4 +1,4 @@
-//! The server over real sockets: an executor serves, the test speaks bytes from its own thread.
+//! Tests over real sockets: an executor serves, and the test sends raw bytes from its own thread.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -23,7 +23,7 @@ impl Server {
         Self::with(|port| vec![HttpServer::start(vec![port], limits, Echo).expect("a server")])
     }
 
-    /// The servers that begin with this port.
+    /// Runs the servers that the closure starts on a free port.
     fn with(begin: impl FnOnce(HttpListener) -> Vec<HttpServer> + Send + 'static) -> Self {
         let listener =
             HttpListener::bind("127.0.0.1:0".parse().expect("an address")).expect("a free port");
@@ -55,12 +55,12 @@ impl Server {
         self.connect_from([127, 0, 0, 1])
     }
 
-    /// A connection from one of the addresses that this host has plenty of.
+    /// Connects from the given loopback address.
     fn connect_from(&self, ip: [u8; 4]) -> TcpStream {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
         let from = SocketAddr::from((ip, 0));
         socket.bind(&from.into()).expect("a loopback address");
-        // So little that a peer that reads nothing is soon one that takes nothing.
+        // A small buffer, so that writes to a client that reads nothing soon block.
         socket
             .set_recv_buffer_size(4 << 10)
             .expect("a small buffer");
@@ -79,7 +79,7 @@ impl Server {
         read_all(&mut stream)
     }
 
-    /// How many connections were cut.
+    /// Stops the server and returns how many connections it closed by force.
     fn stop(self) -> usize {
         drop(self.running);
         self.thread.join().expect("no panic")
@@ -111,7 +111,8 @@ impl Service for Echo {
     }
 }
 
-/// Says what came; `/many` streams, `/endless` has no end, `/broken` breaks off, `/refused` fails before its first piece.
+/// Describes the request. `/many` streams, `/endless` never ends, `/broken` fails midway, and
+/// `/refused` fails before its first piece.
 async fn echo(request: Request) -> Response {
     let body = match request.head.uri.path() {
         "/many" => Body::produced(async |mut sink: Sink| {
@@ -160,7 +161,7 @@ async fn echo(request: Request) -> Response {
     Response::new(body)
 }
 
-/// Answers paths of its kind; what else is asked is for the other one.
+/// Handles its own paths, and hands all others to the other server.
 struct Half {
     name: &'static str,
     other: Passage,
@@ -445,7 +446,7 @@ fn is_answered(server: &Server, ip: [u8; 4], path: &str) -> String {
     read_all(&mut stream)
 }
 
-/// Whether the server has ended it; it has an answer unread at most.
+/// Whether the server has closed the connection. Discards unread responses.
 fn is_closed(stream: &mut TcpStream) -> bool {
     let wait = Duration::from_millis(100);
     stream.set_read_timeout(Some(wait)).expect("a time-out");
@@ -543,7 +544,8 @@ fn a_connection_is_refused_when_all_are_at_work() {
     });
     let mut held = server.connect();
     ask(&mut held, "/never");
-    // The server begins what it has read before it accepts, so a second connection finds the first at work.
+    // The server starts a request it has read before it accepts, so a second connection finds the
+    // first busy.
     let refused = loop {
         let answer = is_answered(&server, [127, 0, 1, 2], "/a");
         if !answer.ends_with("GET /a 0 true") {
@@ -595,7 +597,7 @@ fn a_reader_of_a_byte_now_and_then_is_cut() {
     let mut slow = server.connect();
     ask(&mut slow, "/huge");
 
-    // Each read is progress of a kind, far below what a place costs.
+    // Each read makes some progress, but far less than the required minimum.
     let begun = Instant::now();
     let mut read = 0;
     let ended = loop {

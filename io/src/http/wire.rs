@@ -1,6 +1,7 @@
-//! A stream as hyper wants to read and write it, noting when bytes moved.
+//! Adapts a stream to hyper's I/O traits, and records when bytes move.
 //!
-//! hyper's own timers must be `Send`; the notes kept here let the connection's task see a slow peer without them.
+//! hyper's own timers must be `Send`. These records let the connection's task detect a slow client
+//! without them.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::io;
@@ -21,39 +22,39 @@ use super::places::Tally;
 use crate::runtime::TcpStream;
 use crate::stream::shut_down;
 
-/// Bytes taken from a socket at once.
+/// The most bytes per read.
 const READ_BYTES: usize = 8 << 10;
 
-/// Where a connection stands, as far as its patience goes.
+/// The phase of a connection, which selects its timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// No byte has come.
+    /// No byte has arrived.
     Opened,
     /// Between requests.
     Idle,
-    /// A head was begun.
+    /// Part of a head has arrived.
     Head,
-    /// The head is there, the body is not.
+    /// The head has arrived, but not the whole body.
     Body,
-    /// Our turn: the answer is being made and sent.
+    /// The response is being produced and sent.
     Answering(Urgency),
-    /// An answer that has no end: the peer hears what there is when there is something.
+    /// An endless response is being streamed.
     Telling,
-    /// All was said; the peer may hang up.
+    /// The last response was sent, and the client may close.
     Over,
 }
 
-/// What the watcher of a connection needs to know about it.
+/// The state that a connection's timeouts are checked against.
 pub(super) struct Progress {
     phase: Cell<Phase>,
     since: Cell<Instant>,
-    /// Since when a write waits for the peer.
+    /// Since when a write has been blocked.
     stalled: Cell<Option<Instant>>,
-    /// How long writes have waited before that for the bytes in `taken`.
+    /// How long earlier writes were blocked for the bytes counted below.
     waited: Cell<Duration>,
-    /// Bytes that the peer took since it last made good progress.
+    /// The bytes written since the client last reached the minimum progress.
     taken: Cell<usize>,
-    /// Where answers to ordinary requests are counted.
+    /// The counts of ordinary requests for the port and for the address.
     tallies: OnceCell<[Rc<Tally>; 2]>,
 }
 
@@ -69,9 +70,9 @@ impl Progress {
         }
     }
 
-    /// Its answers are counted there.
+    /// Counts this connection's ordinary requests in the given counters.
     pub(super) fn count_in(&self, tallies: [Rc<Tally>; 2]) {
-        // A connection has one place.
+        // A connection has one permit, so this is set once.
         let _ = self.tallies.set(tallies);
     }
 
@@ -92,17 +93,17 @@ impl Progress {
         self.phase.get()
     }
 
-    /// When the phase began, or a byte of an answer was last taken.
+    /// When the phase began, or response bytes were last written.
     pub(super) fn since(&self) -> Instant {
         self.since.get()
     }
 
-    /// Since when a write waits for the peer, if one does.
+    /// Since when a write has been blocked, if one is.
     pub(super) fn stalled_since(&self) -> Option<Instant> {
         self.stalled.get()
     }
 
-    /// How long the peer has made us wait since it last made good progress.
+    /// How long writes have been blocked since the client last reached the minimum progress.
     pub(super) fn waited(&self, now: Instant) -> Duration {
         let waiting = self.stalled.get().map(|since| now.duration_since(since));
         self.waited.get() + waiting.unwrap_or_default()
@@ -114,7 +115,8 @@ impl Progress {
         }
     }
 
-    /// A peer that takes a byte now and then makes no good progress: what it made us wait is forgiven for many bytes only.
+    /// Records a write. The blocked time resets only after many bytes, so a client cannot stay
+    /// alive by reading a trickle.
     fn take(&self, bytes: usize) {
         let now = Instant::now();
         self.waited.set(self.waited(now));
@@ -124,21 +126,21 @@ impl Progress {
             self.taken.set(0);
         }
         self.stalled.set(None);
-        // An answer on its way keeps its connection from being idle.
+        // A connection that is sending a response is not idle.
         self.since.set(now);
     }
 }
 
-/// The bytes of a connection.
+/// A connection's byte stream.
 pub(super) enum Stream {
-    /// As the kernel has them.
+    /// Plaintext.
     Plain(TcpStream),
-    /// Behind TLS.
+    /// TLS.
     Tls(Box<TlsStream<TcpStream>>),
 }
 
 impl Stream {
-    /// What the kernel knows of it.
+    /// The underlying socket.
     pub(super) fn socket(&self) -> &TcpStream {
         match self {
             Self::Plain(stream) => stream,
@@ -179,7 +181,7 @@ impl AsyncWrite for Stream {
         }
     }
 
-    /// Says that nothing follows.
+    /// Closes the write side.
     fn poll_close(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(stream) => {
@@ -191,23 +193,23 @@ impl AsyncWrite for Stream {
     }
 }
 
-/// The stream, shared with the connection's task, which ends it.
+/// The stream as hyper uses it. It is shared with the connection's task, which closes it.
 #[derive(Clone)]
 pub(super) struct Wire {
     pub(super) stream: Rc<RefCell<Stream>>,
-    /// What was read of it elsewhere.
+    /// Bytes that another server already read from it.
     pub(super) unread: Rc<RefCell<Bytes>>,
     pub(super) progress: Rc<Progress>,
 }
 
 impl Wire {
-    /// Whether the kernel has all that was said so far.
+    /// Whether all output so far has reached the kernel.
     pub(super) fn owes_nothing(&self, context: &mut Context<'_>) -> bool {
         let flushed = Pin::new(&mut *self.stream.borrow_mut()).poll_flush(context);
         self.progress.stalled_since().is_none() && flushed.is_ready()
     }
 
-    /// Moves into `scratch` what comes next.
+    /// Reads the next bytes into `scratch`, starting with `unread`.
     pub(super) fn poll_next(
         &self,
         context: &mut Context<'_>,

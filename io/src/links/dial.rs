@@ -1,4 +1,5 @@
-//! Dials one address for as long as it is wanted: with ever longer pauses, and again at once when that node reaches us.
+//! Dials one address until told to stop, with exponential backoff. An inbound link cuts the backoff
+//! short.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
@@ -23,41 +24,41 @@ use crate::reach;
 use crate::runtime::{TcpStream, Timer};
 use crate::wire::Wire;
 
-/// An address that is dialled.
+/// Maintains the link to one address.
 pub(super) struct Dialling {
     address: Box<str>,
     meant: Meant,
-    /// The node that was reached there last.
+    /// The node last reached there.
     found: Cell<Option<NodeId>>,
     is_wanted: Cell<bool>,
     link: RefCell<Option<Rc<Link>>>,
-    /// Found while it was reached through another node.
+    /// A direct connection that was established while the link was relayed.
     way: RefCell<Option<Way>>,
-    /// The other side took no TLS, and need not.
+    /// The peer did not accept TLS, and TLS is optional.
     is_in_clear: Cell<bool>,
     pause: Pause,
-    /// What was said about it last, until it is reached: a node that is away for a day is one line.
+    /// The last failure logged since the node was reached, so that a long outage produces one line.
     told: RefCell<String>,
 }
 
-/// A connection that leads to a node.
+/// A connection to a node, direct or relayed.
 pub(super) struct Way {
     pub(super) wire: Wire,
-    /// Its other end.
+    /// The socket's remote address.
     pub(super) address: SocketAddr,
-    /// The node in between, if there is one.
+    /// The relaying node, if there is one.
     pub(super) relay: Option<Box<str>>,
 }
 
-/// Why it is not reached.
+/// Why dialing failed.
 pub(super) enum Unreached {
-    /// No connection, and nobody there who refused it.
+    /// The connection attempt failed without being refused, for example by a timeout.
     NoWay(String),
-    /// Nothing that came of a connection, or none to try.
+    /// The name did not resolve, or the connection broke during the handshake.
     Network(String),
-    /// Nobody listens there.
+    /// The connection was refused.
     Closed(String),
-    /// A connection, and no link.
+    /// One side rejected the handshake.
     Refused(Failed),
 }
 
@@ -85,7 +86,7 @@ impl Dialling {
         }
     }
 
-    /// Ends the link and the dialling.
+    /// Closes the link and stops dialing.
     pub(super) fn let_go(&self) {
         self.is_wanted.set(false);
         if let Some(link) = self.link.take() {
@@ -94,7 +95,7 @@ impl Dialling {
         self.pause.end();
     }
 
-    /// Dials at once if it waits for the next try.
+    /// Ends the current backoff pause.
     pub(super) fn hurry(&self) {
         self.pause.end();
     }
@@ -123,7 +124,7 @@ impl Dialling {
                     }
                     self.link.replace(Some(Rc::clone(&link)));
                     let since = Clock::monotonic();
-                    // One that is refused as soon as it is there was of no use to anybody.
+                    // A link that was refused right after its handshake does not count as lost.
                     is_lost = !matches!(links.carry(link).await, End::Refused(_));
                     self.link.take();
                     if Clock::monotonic().since(since) >= limits::LINK_SOUND_AFTER {
@@ -182,7 +183,8 @@ impl Dialling {
         self.told.replace(why);
     }
 
-    /// By its own way, else through another node; the other way round where other links have found no way already.
+    /// Connects directly, or else through a relay. Tries the relay first if other links to the node
+    /// are already relayed.
     async fn reach(self: &Rc<Self>, links: &Links) -> Result<Rc<Link>, Unreached> {
         let meant = match self.found.get() {
             Some(node) => Meant::Node {
@@ -239,8 +241,8 @@ impl Dialling {
         Err(last)
     }
 
-    /// Ends a link that goes through another node as soon as there is a way that does not. Only then hands are shaken: the other side hears of
-    /// the next link when nothing more is said over this one.
+    /// Closes a relayed link once a direct connection succeeds. The new handshake follows only
+    /// then, so the peer learns of the new link after the last message on this one.
     async fn look_for_its_way(self: Rc<Self>, relayed: Rc<Link>) {
         while !relayed.has_ended() {
             rt::sleep(limits::LINK_RELAYED_RETRY).await;
@@ -258,7 +260,7 @@ impl Dialling {
         }
     }
 
-    /// Shakes hands with whoever is there.
+    /// Performs the handshake on a connection.
     async fn meet(&self, links: &Links, way: Way) -> Result<Rc<Link>, Unreached> {
         let local = &links.0.local;
         let (meant, purpose) = (self.meant.clone(), links.0.purpose);
@@ -279,13 +281,13 @@ impl Dialling {
     }
 }
 
-/// Where the name leads at this moment.
+/// Resolves `address`, without caching.
 pub(super) async fn resolve(address: &str) -> Result<Vec<SocketAddr>, Unreached> {
     let resolved = reach::resolve(address).await;
     resolved.map_err(|error| Unreached::Network(error.to_string()))
 }
 
-/// A connection to that address, as all between nodes are.
+/// Opens a connection with the socket options for peer links.
 pub(super) async fn connect(address: SocketAddr) -> Result<Way, Unreached> {
     let stream = TcpStream::connect_timeout(address, limits::LINK_CONNECT_MAX);
     let stream = stream.await.map_err(unreached)?;
@@ -305,7 +307,7 @@ fn unreached(error: std::io::Error) -> Unreached {
     }
 }
 
-/// A sleep that can be ended.
+/// A sleep that can be interrupted.
 #[derive(Default)]
 struct Pause {
     is_over: Cell<bool>,

@@ -1,4 +1,5 @@
-//! Where other nodes arrive: accepts, hears who it is, and hands the link to the executor that it is for.
+//! The peer listener and the link handshake. An accepted link is authenticated, then handed to the
+//! executor for its purpose.
 
 use std::cell::RefCell;
 use std::io;
@@ -25,17 +26,17 @@ use crate::wire::Wire;
 #[derive(Debug)]
 pub struct Door(());
 
-/// How a handshake ended without a peer.
+/// Why a handshake failed.
 pub(super) enum Unmet {
     Failed(Failed),
-    /// It has gone, or nothing can be read.
+    /// The peer disconnected, or the connection failed.
     Gone,
-    /// It took longer than it may.
+    /// The handshake timed out.
     Silent,
 }
 
 impl Door {
-    /// Begins to accept on this executor.
+    /// Starts accepting on this executor.
     pub fn open(local: &Arc<Local>, listeners: Vec<TcpListener>) -> std::io::Result<Self> {
         let strangers = Rc::new(RefCell::default());
         for listener in listeners {
@@ -56,13 +57,13 @@ async fn accept_all(
         let stream = match listener.accept().await {
             Ok(stream) => stream,
             Err(error) => {
-                // Out of descriptors, as a rule: others may close meanwhile.
+                // The usual cause is a lack of descriptors. Others may close meanwhile.
                 tracing::warn!(target: "rollcall_io::links::door", %error, "cannot accept peer connections");
                 rt::sleep(limits::ACCEPT_RETRY).await;
                 continue;
             }
         };
-        // It fails only for a peer that has gone again.
+        // This fails only if the peer has already disconnected.
         let Ok(from) = stream.peer_addr().map(canonical) else {
             continue;
         };
@@ -92,7 +93,8 @@ async fn accept_all(
     }
 }
 
-/// Makes a stranger a peer, within the time that it has for it; gives also what it has said behind the handshake.
+/// Performs the accepting side's handshake with a timeout. Also returns the bytes received after
+/// it.
 async fn hear(local: &Local, wire: &Wire, from: SocketAddr) -> Result<(Peer, Vec<u8>), Unmet> {
     wire.tune();
     let met = async {
@@ -107,7 +109,7 @@ async fn hear(local: &Local, wire: &Wire, from: SocketAddr) -> Result<(Peer, Vec
     Ok((peer, unread))
 }
 
-/// Whoever has dialled says by its first bytes whether it speaks TLS.
+/// Detects TLS from the dialer's first bytes, and performs or refuses the TLS handshake.
 async fn agree_on_tls(local: &Local, wire: &Wire, unread: &mut Vec<u8>) -> Result<(), Unmet> {
     let is_greeting = loop {
         if let Some(is_greeting) = Wire::is_greeting(unread) {
@@ -158,7 +160,7 @@ fn turn_away(local: &Local, wire: &Wire, from: SocketAddr, unmet: &Unmet) {
     wire.end();
 }
 
-/// The executor that the link is for goes on with the wire.
+/// Hands the connection to the executor for its purpose.
 fn admit(local: &Local, wire: &Wire, peer: Peer, unread: Vec<u8>, from: SocketAddr) {
     let Ok(wire) = wire.unplug() else {
         return wire.end();
@@ -177,7 +179,8 @@ fn admit(local: &Local, wire: &Wire, peer: Peer, unread: Vec<u8>, from: SocketAd
     }
 }
 
-/// The dialling side: under TLS if this node speaks it, unless it is told that the other does not.
+/// Performs the dialing side's handshake. It uses TLS if this node has it, unless the caller asks
+/// for plaintext.
 pub(super) async fn introduce(
     local: &Local,
     wire: &Wire,
@@ -195,8 +198,8 @@ pub(super) async fn introduce(
     Ok((peer, unread))
 }
 
-/// Carries bytes for a handshake until both sides are content, and each is the one that its certificate is for. `unread` is what has come already,
-/// and then what comes behind it.
+/// Drives a handshake to completion, and checks that the peer's certificate matches its identity.
+/// `unread` holds the bytes received so far, and afterwards those that follow the handshake.
 async fn shake_hands(
     wire: &Wire,
     mut handshake: Handshake,
@@ -207,7 +210,7 @@ async fn shake_hands(
     loop {
         let received = handshake.receive(Clock::now().wall_ms, unread, &mut out);
         let sent = send(wire, &mut out).await;
-        // Who is refused may have gone.
+        // Report a refusal before a send error, because a refused peer may have disconnected.
         let progress = received.map_err(Unmet::Failed)?;
         sent?;
         unread.drain(..progress.used);
@@ -240,7 +243,8 @@ impl Unmet {
         Self::Failed(Refusal::Tls(fault).into())
     }
 
-    /// Who does not trust us says so where something else was awaited.
+    /// Classifies an I/O error. A peer that distrusts our certificate sends a TLS alert in place of
+    /// data.
     fn of(error: io::Error) -> Self {
         match error.get_ref() {
             Some(word) if word.is::<rustls::Error>() => {

@@ -1,4 +1,4 @@
-//! Links on their way from the executor that accepted them to the one that they are for: a wire, and who is at its other end.
+//! Accepted links in transit from the listener's executor to the executor for their purpose.
 
 use std::net::SocketAddr;
 
@@ -12,10 +12,10 @@ use crate::wire::Unplugged;
 pub(super) struct Arrived {
     pub(super) wire: Unplugged,
     pub(super) peer: Peer,
-    /// Received behind the handshake.
+    /// Bytes received after the handshake.
     pub(super) unread: Vec<u8>,
     pub(super) from: SocketAddr,
 }
 
-/// Where they wait.
+/// The accepted links waiting for one executor.
 pub(super) type Inbox = Mailbox<Arrived>;

@@ -1,4 +1,5 @@
-//! One link: a queue with a bound that a task writes in batches, a reader, and requests that wait for their reply.
+//! One link: a bounded send queue that a task writes in batches, a reader, and the requests
+//! awaiting a reply.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -22,22 +23,22 @@ use super::{Service, Shared};
 use crate::executor::rt;
 use crate::wire::Wire;
 
-/// So many received bytes are handled before others have their turn.
+/// The reader yields to other tasks after this many bytes.
 const READ_PER_TURN_BYTES: usize = 256 << 10;
 
-/// A peer that has nothing long in hand and is silent for so long is gone.
+/// The heartbeat timeout for a peer that does no long-running work.
 const SILENCE_MAX: Duration = limits::LINK_LOOK_EVERY.saturating_mul(3);
 
-/// Why something was not sent.
+/// Why a message was not sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
     /// No link is up.
     #[error("no link to that node is up")]
     NotConnected,
-    /// As much as may waits for that peer already.
+    /// The send queue for that peer is full.
     #[error("the send queue for that node is full")]
     Full,
-    /// It is longer than a frame may be.
+    /// The message exceeds the frame limit.
     #[error("frame of {bytes} bytes: limit is {max}", max = limits::LINK_FRAME_BYTES_MAX)]
     TooLong {
         /// Its length.
@@ -45,19 +46,19 @@ pub enum SendError {
     },
 }
 
-/// Why there is no reply.
+/// Why a request got no reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AskError {
     /// It was not sent.
     #[error("{0}")]
     Unsent(SendError),
-    /// Nothing came in time. The request may have been carried out.
+    /// The request timed out. It may have been carried out.
     #[error("the request timed out")]
     Silent,
     /// The link ended before the reply came. The request may have been carried out.
     #[error("the link closed before the response arrived")]
     Ended,
-    /// The other side takes no such requests, or has no reply.
+    /// The peer does not handle such requests, or has no reply.
     #[error("the peer cannot handle the request")]
     Unserved,
 }
@@ -74,38 +75,38 @@ pub(super) enum End {
     /// The other side closed it.
     #[error("closed by the peer")]
     Closed,
-    /// The kernel says that it is broken.
+    /// A socket error.
     #[error("{0}")]
     Broken(String),
-    /// What came is no frame.
+    /// An invalid frame arrived.
     #[error("{0}")]
     Rubbish(FrameError),
-    /// The other side gave no sign of life for so long.
+    /// The peer sent nothing for this long.
     #[error("no heartbeat for {} s", .0.as_secs())]
     Silent(Duration),
-    /// The other side took nothing for too long.
+    /// The peer read nothing for too long.
     #[error("the peer read nothing for {} s", limits::LINK_FULL_MAX.as_secs())]
     Full,
-    /// The other side will not have us after all.
+    /// The peer refused the link after the handshake.
     #[error("refused by the peer: {0}")]
     Refused(Reason),
-    /// We do not want it any more.
+    /// This node has stopped dialing the peer.
     #[error("no longer needed")]
     LetGo,
-    /// It went through another node, and the other side is reached without that again.
+    /// The link was relayed, and a direct connection is available again.
     #[error("replaced by a direct link")]
     Direct,
-    /// What was said over it was not all taken, and is to begin anew.
+    /// A message was dropped, so the stream must start over.
     #[error("closed because a message could not be queued")]
     Cut,
 }
 
-/// What a peer may do on a link, by what the link is for.
+/// The limits of a link, which depend on its purpose.
 #[derive(Clone, Copy)]
 struct Allowance {
-    /// How long it may give no sign of life.
+    /// How long the peer may be silent.
     silence: Duration,
-    /// Its longest frame.
+    /// The largest frame that the peer may send.
     frame_bytes: usize,
 }
 
@@ -125,7 +126,8 @@ impl Allowance {
 }
 
 impl Allowance {
-    /// Whether one that said nothing for so long says that it is there. Looks are a second apart or a little less, and each may have to.
+    /// Whether to send a heartbeat after sending nothing for `quiet`. Checks run a second apart or
+    /// slightly less, and each may need to send one.
     fn wants_sign_after(self, quiet: Duration) -> bool {
         quiet >= self.silence / 4
     }
@@ -135,27 +137,29 @@ type Waiting = oneshot::Sender<Result<Vec<u8>, AskError>>;
 
 /// A link that is up, or has just ended.
 pub(super) struct Link {
-    /// Which of all links of this node.
+    /// Unique among all links of this node.
     number: u64,
     peer: Rc<Peer>,
     direction: Direction,
-    /// Given back when the link ends: whoever still holds it, to answer a request of it, holds nothing that is up.
+    /// Released when the link ends, so that a task still answering a request does not keep it
+    /// listed.
     entry: RefCell<Option<Entry>>,
     wire: Wire,
     service: Rc<dyn Service>,
-    /// Received behind the handshake.
+    /// Bytes received after the handshake.
     unread: RefCell<Vec<u8>>,
-    /// What was said in its stream so far, or heard: what follows is told by it.
+    /// The stream's encoder and decoder state. Each message is encoded relative to earlier ones.
     told: RefCell<Told>,
     heard: RefCell<Heard>,
     queue: RefCell<Vec<u8>>,
-    /// Bytes that the writer has taken from the queue, and the kernel has not.
+    /// Bytes that the writer has taken from the queue but not yet written.
     in_flight: Cell<usize>,
     full_since: Cell<Option<Instant>>,
     writer: RefCell<Option<Waker>>,
     waiting: RefCell<BTreeMap<u64, Waiting>>,
     next_number: Cell<u64>,
-    /// Requests of the other side that are being answered, and who waits for them to be fewer.
+    /// The number of the peer's requests in progress. At the limit, the reader waits on the waker
+    /// below.
     answering: Cell<usize>,
     reader: RefCell<Option<Waker>>,
     now: Rc<Cell<Instant>>,
@@ -166,7 +170,7 @@ pub(super) struct Link {
 }
 
 impl Link {
-    /// A link that came through the door.
+    /// An accepted link.
     pub(super) fn arrived(arrived: Arrived, links: &Shared) -> Result<Rc<Self>, Failed> {
         let Arrived {
             wire,
@@ -175,7 +179,7 @@ impl Link {
             from,
         } = arrived;
         let way = Way {
-            // The reactor refuses a socket only when the host is out of memory or watches.
+            // The reactor refuses a socket only when the host is out of memory or epoll watches.
             wire: wire
                 .plug()
                 .map_err(|_| Failed::RefusedByPeer(Reason::Full))?,
@@ -185,7 +189,7 @@ impl Link {
         Self::new(way, peer, unread, Direction::In, links)
     }
 
-    /// A link that we have dialled.
+    /// A dialed link.
     pub(super) fn dialled(
         way: Way,
         peer: Peer,
@@ -220,7 +224,7 @@ impl Link {
         });
         let entry = entry.map_err(|refused| {
             let (reason, failed) = match refused {
-                // The other side has no fault; it is told so and counts it.
+                // The peer is not at fault. It receives the reason and counts the refusal.
                 Refused::Full => (Reason::Full, Failed::RefusedByPeer(Reason::Full)),
                 Refused::Twin(twin) => (twin.reason(), Failed::Refused(twin)),
             };
@@ -262,7 +266,7 @@ impl Link {
         self.direction == Direction::Out
     }
 
-    /// As it is listed; nothing once it has ended.
+    /// The link's entry in the link table. `None` once it has ended.
     pub(super) fn facts(&self) -> Option<LinkFacts> {
         self.entry.borrow().as_ref().map(Entry::facts)
     }
@@ -273,7 +277,7 @@ impl Link {
         }
     }
 
-    /// Carries frames until the link ends; says why it did.
+    /// Sends and receives frames until the link ends, and returns the reason.
     pub(super) async fn run(self: &Rc<Self>) -> End {
         rt::spawn(Rc::clone(self).write());
         let end = self.read().await;
@@ -283,13 +287,13 @@ impl Link {
             entry.count_unreadable();
         }
         self.end(end);
-        // Whoever waits for a reply hears that none will come.
+        // Fail the requests that await a reply.
         drop(self.waiting.take());
         drop(self.entry.take());
         self.end.borrow().clone().unwrap_or(End::Closed)
     }
 
-    /// Ends the link; the first reason counts.
+    /// Closes the link. The first reason is kept.
     pub(super) fn end(&self, why: End) {
         self.end.borrow_mut().get_or_insert(why);
         self.wire.end();
@@ -301,10 +305,11 @@ impl Link {
         self.end.borrow().is_some()
     }
 
-    /// Gives a sign of life, and ends the link if none came, or if the other side takes nothing.
+    /// Closes the link if the peer is silent or does not read, and otherwise sends a heartbeat if
+    /// one is due.
     pub(super) fn look_after(&self, now: Instant) {
         if self.reader.borrow().is_some() {
-            // What there is to hear waits for room here.
+            // Reading is paused on this side, so the silence is not the peer's.
             self.heard_at.set(now);
         }
         let full = self.full_since.get();
@@ -318,28 +323,28 @@ impl Link {
                 .allowance
                 .wants_sign_after(now.since(self.said_at.get()))
         {
-            // Where there is no room for it, enough else is under way.
+            // If the queue is full, its contents serve as the heartbeat.
             let _ = self.send(Kind::Alive, Topic::default(), 0, &[]);
         }
     }
 
-    /// Whether the other side is reached through a third node meanwhile, and not by this link.
+    /// Whether this link is direct although the peer is currently reached through a relay.
     fn has_lost_its_way(&self) -> bool {
         let entry = self.entry.borrow();
         entry.as_ref().is_some_and(Entry::has_lost_its_way)
     }
 
-    /// There is something to say in its stream.
+    /// Wakes the writer, because the service has stream data.
     pub(super) fn speak(&self) {
         wake(&self.writer);
     }
 
-    /// There is room for what comes.
+    /// Wakes the reader, because the service has room.
     pub(super) fn listen(&self) {
         wake(&self.reader);
     }
 
-    /// Asks and waits for the reply.
+    /// Sends a request and waits for the reply.
     pub(super) async fn ask(
         &self,
         topic: Topic,
@@ -352,7 +357,7 @@ impl Link {
         let number = self.next_number.replace(self.next_number.get() + 1);
         let (waiting, reply) = oneshot::channel();
         self.waiting.borrow_mut().insert(number, waiting);
-        // Taken back also where whoever asks gives up before.
+        // Unregisters the request even if the caller drops this future.
         let _taken_back = TakeBack { link: self, number };
         self.send(Kind::Request, topic, number, body)?;
         match rt::within(within, reply).await {
@@ -362,7 +367,7 @@ impl Link {
         }
     }
 
-    /// Says something that wants no reply.
+    /// Queues a message that has no reply.
     pub(super) fn tell(&self, topic: Topic, body: &[u8]) -> Result<(), SendError> {
         self.send(Kind::Notice, topic, 0, body)
     }
@@ -396,7 +401,7 @@ impl Link {
         Ok(())
     }
 
-    /// Writes all that was queued meanwhile in one piece.
+    /// Writes the queue in batches until the link ends.
     async fn write(self: Rc<Self>) {
         let mut batch = Vec::new();
         while self.next_batch(&mut batch).await {
@@ -437,7 +442,7 @@ impl Link {
         .await
     }
 
-    /// Goes on with the stream, if there is more to say: in one frame, written in its place.
+    /// Encodes the service's pending stream data, if any, as one frame directly into `batch`.
     fn go_on(&self, batch: &mut Vec<u8>) {
         batch.resize(HEAD_BYTES, 0);
         let told = &mut *self.told.borrow_mut();
@@ -452,7 +457,7 @@ impl Link {
         frame.seal(batch);
     }
 
-    /// The kernel took so many bytes, and so many of the batch are left.
+    /// Records that `bytes` were written and `left` bytes of the batch remain.
     fn took(&self, bytes: usize, left: usize) {
         self.in_flight.set(left);
         let queued = self.queue.borrow().len() + left;
@@ -499,7 +504,7 @@ impl Link {
         }
     }
 
-    /// Handles all whole frames; says how many bytes those were.
+    /// Handles all complete frames, and returns their total length.
     async fn take_all(self: &Rc<Self>, bytes: &[u8]) -> Result<usize, End> {
         let mut used = 0;
         let max = self.allowance.frame_bytes;
@@ -541,7 +546,7 @@ impl Link {
     }
 
     fn replied(&self, number: u64, reply: Result<Vec<u8>, AskError>) {
-        // Whoever asked may have given up.
+        // The requester may have given up.
         if let Some(waiting) = self.waiting.borrow_mut().remove(&number) {
             let _ = waiting.send(reply);
         }
@@ -558,14 +563,15 @@ impl Link {
                 Some(reply) => (Kind::Reply, reply),
                 None => (Kind::Unserved, Vec::new()),
             };
-            // Who takes nothing hears nothing, and gives up by itself.
+            // If the queue is full, the reply is dropped and the peer's request times out.
             let _ = link.send(kind, topic, number, &body);
             link.answering.set(link.answering.get() - 1);
             wake(&link.reader);
         });
     }
 
-    /// Reads no more of a peer while so much of it is being answered, or nothing more can be taken up.
+    /// Pauses reading while too many of the peer's requests are in progress, or the service is
+    /// full.
     async fn wait_for_room(&self) {
         poll_fn(|context| {
             let is_few = self.answering.get() < limits::LINK_ANSWERING_MAX;
@@ -580,7 +586,7 @@ impl Link {
     }
 }
 
-/// A request that is not waited for any more when this is dropped.
+/// Unregisters a pending request when dropped.
 struct TakeBack<'a> {
     link: &'a Link,
     number: u64,

@@ -1,4 +1,5 @@
-//! What all links of a node have in common: who it is, the secret, the register, and where links of each purpose go.
+//! State shared by all links of a node: its identity, the secret, the link table, and the inbox for
+//! each purpose.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,7 +18,7 @@ use crate::host::random_bytes;
 use crate::seldom::KeyedLogLimiter;
 use crate::tls::LinkTls;
 
-/// This node, as far as its links go.
+/// This node's side of all its links.
 pub struct Local {
     identity: Mutex<Identity>,
     secret: Option<Secret>,
@@ -29,7 +30,7 @@ pub struct Local {
 }
 
 impl Local {
-    /// A node without links, what it proves itself with, and whether it speaks TLS.
+    /// Creates the state for a node, with its cluster secret and TLS settings.
     pub fn new(identity: Identity, secret: Option<Secret>, tls: Option<LinkTls>) -> Arc<Self> {
         Arc::new(Self {
             identity: Mutex::new(identity),
@@ -42,34 +43,35 @@ impl Local {
         })
     }
 
-    /// Who it is.
+    /// This node's identity.
     pub fn identity(&self) -> Identity {
         lock(&self.identity).clone()
     }
 
-    /// Its cluster was founded, or begun anew: handshakes from now on say so.
+    /// Sets the cluster that future handshakes name, after it was founded or recovered.
     pub fn belongs_to(&self, cluster_id: u64, generation: u64) {
         let mut identity = lock(&self.identity);
         identity.cluster_id = Some(cluster_id);
         identity.generation = generation;
     }
 
-    /// It was declared gone although it lives: handshakes from now on are of another life.
+    /// Sets the incarnation for future handshakes, after this running node was declared dead.
     pub fn lives_anew(&self, incarnation: u64) {
         lock(&self.identity).incarnation = incarnation;
     }
 
-    /// It plays other roles from here on: handshakes say so.
+    /// Sets the roles for future handshakes.
     pub fn plays(&self, roles: Roles) {
         lock(&self.identity).roles = roles;
     }
 
-    /// Whether the cluster was begun anew without this meta node: it can only end, and join anew.
+    /// Whether the cluster was recovered without this meta node, which then can only exit and
+    /// rejoin.
     pub fn is_outlived(&self) -> bool {
         self.is_outlived.load(Ordering::Relaxed)
     }
 
-    /// All its links.
+    /// The table of all links.
     pub fn register(&self) -> &Arc<Register> {
         &self.register
     }
@@ -78,12 +80,12 @@ impl Local {
         self.tls.as_ref()
     }
 
-    /// Where links of this purpose go from now on.
+    /// Routes accepted links of `purpose` to `inbox`.
     pub(super) fn open(&self, purpose: Purpose, inbox: Inbox) {
         lock(&self.inboxes).insert(purpose, inbox);
     }
 
-    /// Hands a link to the executor of its purpose; says why not.
+    /// Hands a link to the executor for its purpose, or returns it with the reason for refusing it.
     pub(super) fn hand_over(&self, arrived: Arrived) -> Result<(), Box<(Arrived, Reason)>> {
         let inboxes = lock(&self.inboxes);
         match inboxes.get(&arrived.peer.hello.purpose) {
@@ -114,7 +116,7 @@ impl Local {
         }
     }
 
-    /// What a handshake brings along.
+    /// Applies a completed handshake: observes the peer's stamp, and warns of clock skew.
     pub(super) fn met(&self, peer: &Peer, from: SocketAddr) {
         Clock::hear_stamp(peer.hello.highest_stamp);
         if let Some(ahead_ms) = peer.clock_ahead_ms
@@ -130,7 +132,7 @@ impl Local {
         }
     }
 
-    /// Counts that we refused somebody who came, or were refused, and says so.
+    /// Counts and logs a failed inbound handshake, whichever side refused.
     pub(super) fn tell_of_refusal(&self, from: SocketAddr, failed: &Failed) {
         let reason = self.count(failed);
         if reason != Reason::Myself {
@@ -138,13 +140,13 @@ impl Local {
         }
     }
 
-    /// The same for reasons that are not of the handshake.
+    /// Counts and logs a refusal for a reason outside the handshake protocol.
     pub(super) fn tell_of_stranger(&self, from: SocketAddr, reason: Reason, why: &str) {
         self.register.count_refused(reason);
         self.warn(from, reason, why);
     }
 
-    /// Counts a handshake that failed; says of which class that is.
+    /// Counts a failed handshake and returns its reason.
     pub(super) fn count(&self, failed: &Failed) -> Reason {
         match failed {
             Failed::Refused(refusal) => {

@@ -1,8 +1,10 @@
-//! What the data cores of nodes say to each other about slots: out over links that this core has dialled, in at whichever core a link lands on.
+//! Per-slot messages between the data cores of different nodes. A core sends on links that it
+//! dialed, and receives on links routed to it.
 //!
-//! All that a node says of one slot leaves at the slot's core there, over the one link of that core, and lands at one core here, always the
-//! same: so it keeps its order. A link that took the place of another is told of before anything that comes over it, on both sides, and what
-//! a former one still brings is dropped: whoever speaks has begun anew.
+//! All of a node's messages for one slot leave from that slot's core over one link, and always
+//! arrive at the same core here, so they stay in order. Both sides report a replacement link before
+//! any message on it. Late messages on the old link are dropped, because the sender has started
+//! over.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -19,12 +21,12 @@ use rollcall_core::model::names::{CoreId, NodeId};
 use super::{Direction, LinkFacts, Links, Listener, Local, Nobody, Reply, Service};
 use crate::executor::Ringer;
 
-/// What came from another node.
+/// An event from another node.
 #[derive(Debug)]
 pub enum Arrival {
-    /// A link is up: what was under way before it may be lost. `direction` says which way.
+    /// A link in this direction is up. Messages sent before it may have been lost.
     Linked(NodeId, Direction),
-    /// It says something.
+    /// A message arrived.
     Parcel(NodeId, Box<Parcel>),
 }
 
@@ -32,18 +34,19 @@ pub enum Arrival {
 pub struct Parcels {
     links: Links,
     post: Rc<Post>,
-    /// Where other nodes are reached, by which life of them.
+    /// The address and incarnation of each peer.
     kept: BTreeMap<NodeId, (Box<str>, u64)>,
 }
 
-/// What waits to leave, and what waits to be taken up.
+/// The outgoing and incoming queues.
 struct Post {
     ringer: Ringer,
     outboxes: RefCell<BTreeMap<NodeId, Outbox>>,
     inbox: RefCell<Inbox>,
 }
 
-/// What is to be said to a node over one link. It is encoded when the link has room for it, so that much costs little meanwhile.
+/// The messages for a node on one link. They are encoded only when the link has room, so a backlog
+/// is cheap.
 struct Outbox {
     link: u64,
     parcels: VecDeque<Box<Parcel>>,
@@ -53,23 +56,23 @@ struct Outbox {
 struct Inbox {
     arrivals: Vec<Arrival>,
     bytes: usize,
-    /// A link may wait until this is taken up.
+    /// Whether a link may have paused reading until the inbox is drained.
     was_full: bool,
-    /// The newest link of each core of each life of other nodes.
+    /// The newest link per remote node, incarnation and core.
     newest: BTreeMap<(NodeId, u64, CoreId), Newest>,
 }
 
-/// The newest link over which something has come.
+/// The newest link that has delivered a message.
 #[derive(Clone, Copy)]
 struct Newest {
-    /// Which it is there: the next one has a higher number.
+    /// The sender's link number. Later links have higher numbers.
     number: u64,
-    /// The next one has come, and nothing over it yet.
+    /// Whether a newer link is up that has delivered nothing yet.
     is_left: bool,
 }
 
 impl Parcels {
-    /// Those of this core, of so many of its node. Whoever brings something rings.
+    /// Starts the links of `core`, one of this node's `cores`. Each arrival wakes the core.
     pub fn start(local: &Arc<Local>, core: CoreId, cores: u16, ringer: Ringer) -> io::Result<Self> {
         let post = Rc::new(Post {
             ringer,
@@ -89,7 +92,7 @@ impl Parcels {
         })
     }
 
-    /// Keeps a link to each of these nodes, in this life of it at this address, and to no other.
+    /// Maintains links to exactly these nodes, each given with its address and incarnation.
     pub fn keep(&mut self, nodes: impl IntoIterator<Item = (NodeId, Box<str>, u64)>) {
         let wanted = nodes.into_iter();
         let wanted: BTreeMap<_, _> = wanted.map(|(id, at, life)| (id, (at, life))).collect();
@@ -111,7 +114,8 @@ impl Parcels {
         self.kept = wanted;
     }
 
-    /// Says something. Without a link it is lost, and whoever says it hears of the next one.
+    /// Queues a message. Without a link it is dropped, and the caller is notified when the next
+    /// link is up.
     pub fn tell(&mut self, node: NodeId, parcel: Box<Parcel>) {
         let mut outboxes = self.post.outboxes.borrow_mut();
         let Some(outbox) = outboxes.get_mut(&node) else {
@@ -131,12 +135,12 @@ impl Parcels {
         }
     }
 
-    /// Whether nothing has come.
+    /// Whether nothing has arrived.
     pub fn is_quiet(&self) -> bool {
         self.post.inbox.borrow().arrivals.is_empty()
     }
 
-    /// Takes up what has come, in its sequence.
+    /// Takes all arrivals, in order.
     pub fn take(&mut self) -> Vec<Arrival> {
         let mut inbox = self.post.inbox.borrow_mut();
         inbox.bytes = 0;
@@ -148,7 +152,7 @@ impl Parcels {
 }
 
 impl Inbox {
-    /// A newer link of a core of another node has come: what is still to come over the former one was said before.
+    /// Marks the previous link of a remote core as superseded, because a newer one is up.
     fn leave_former(&mut self, from: &Hello) {
         let newest = speaker(from).and_then(|speaker| self.newest.get_mut(&speaker));
         if let Some(newest) = newest {
@@ -156,7 +160,7 @@ impl Inbox {
         }
     }
 
-    /// Whether something came over the newest link of a core of another node.
+    /// Whether `link` is the newest link of its remote core.
     fn is_newest(&mut self, from: &Peer, link: u64) -> bool {
         let Some(speaker) = speaker(&from.hello) else {
             return false;
@@ -173,7 +177,7 @@ impl Inbox {
     }
 }
 
-/// Which core speaks, in which life of its node.
+/// The sender's node, incarnation and core.
 fn speaker(hello: &Hello) -> Option<(NodeId, u64, CoreId)> {
     let identity = &hello.identity;
     let core = hello.purpose.data_core()?;

@@ -1,4 +1,5 @@
-//! All links of a node, of all its executors, and what is counted of them: read by whoever asks, written when links come and go.
+//! The table of all links of a node, across its executors, and their counters. Any thread may read
+//! it. It changes when links go up or down.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,12 +13,12 @@ use rollcall_core::machine::Instant;
 
 use crate::clock::Clock;
 
-/// Which side has dialled.
+/// Which side dialed a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    /// We have.
+    /// This node dialed.
     Out,
-    /// The other side has.
+    /// The peer dialed.
     In,
 }
 
@@ -31,47 +32,47 @@ impl Direction {
     }
 }
 
-/// What is known of a link.
+/// A snapshot of one link's state.
 #[derive(Clone, Debug)]
 pub struct LinkFacts {
-    /// Which of all links of this node, in the sequence in which they came up.
+    /// Numbers this node's links in the order in which they came up.
     pub number: u64,
-    /// What the other side said about itself.
+    /// The peer's hello message.
     pub hello: Hello,
-    /// Which side has dialled.
+    /// Which side dialed.
     pub direction: Direction,
-    /// What it is for.
+    /// What the link is used for.
     pub purpose: Purpose,
-    /// The other end; that of the relay where there is one.
+    /// The socket's remote address, which is the relay's if there is one.
     pub address: SocketAddr,
-    /// The node that relays, if we reach the other one through it.
+    /// The relaying node, if there is one.
     pub relay: Option<Box<str>>,
-    /// Whether it is under TLS.
+    /// Whether the link uses TLS.
     pub is_sealed: bool,
     /// How long it has been up.
     pub age: Duration,
-    /// Bytes that wait for the other side.
+    /// Bytes waiting to be sent.
     pub queue_bytes: usize,
 }
 
-/// What was counted since the process started.
+/// Link counters since the process started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Links that were lost and dialled again.
+    /// Links that were lost and dialed again.
     pub reconnects: u64,
-    /// Bytes that the kernel took for other nodes, over links that are up or have ended.
+    /// Bytes sent to other nodes, including over links that have ended.
     pub sent_bytes: u64,
-    /// Bytes that came from other nodes.
+    /// Bytes received from other nodes.
     pub received_bytes: u64,
-    /// Links that were cut because something came over them that nobody can read.
+    /// Links closed because of an undecodable message.
     pub unreadable: u64,
-    /// Nodes and strangers that we refused.
+    /// Connections that this node refused, by reason.
     pub refused: BTreeMap<&'static str, u64>,
-    /// Nodes that refused us.
+    /// Connections that a peer refused, by reason.
     pub refused_by_peer: BTreeMap<&'static str, u64>,
 }
 
-/// The links of a node.
+/// The links of a node, and their counters.
 #[derive(Debug, Default)]
 pub struct Register {
     links: Mutex<Links>,
@@ -103,14 +104,15 @@ impl Register {
         links.up.values().map(|listed| listed.facts()).collect()
     }
 
-    /// Whether we reach that node through another one: there is no way of our own, whatever a link that is still up may hope.
+    /// Whether the node is reached through a relay. If so, there is no direct route, even if a
+    /// direct link still appears to be up.
     pub(super) fn is_relayed(&self, meant: &Meant) -> bool {
         let links = self.lock();
         let mut facts = links.up.values().map(|listed| &listed.facts);
         facts.any(|facts| facts.relay.is_some() && meant.is(&facts.hello.identity))
     }
 
-    /// What was counted.
+    /// A snapshot of the counters.
     pub fn counts(&self) -> Counts {
         let by_reason = |counts: &[AtomicU64; Reason::ALL.len()]| {
             let counts = counts.iter().map(|count| count.load(Ordering::Relaxed));
@@ -130,7 +132,8 @@ impl Register {
         }
     }
 
-    /// Lists a link, as long as what is returned lives. Not one of a node whose id another one has, which lives elsewhere.
+    /// Lists a link until the returned entry is dropped. Refuses it if the table is full, or if
+    /// another incarnation at another address has the same node id.
     pub(super) fn enter(self: &Arc<Self>, facts: LinkFacts) -> Result<Entry, Refused> {
         let identity = &facts.hello.identity;
         let mut links = self.lock();
@@ -192,16 +195,16 @@ impl Listed {
     }
 }
 
-/// Why a link is not listed.
+/// Why a link was not added to the table.
 #[derive(Debug)]
 pub(super) enum Refused {
-    /// There are too many.
+    /// There are too many links.
     Full,
-    /// Another node has its id.
+    /// Another node has the same id.
     Twin(Refusal),
 }
 
-/// A link's place in the register.
+/// A link's entry in the table, removed on drop.
 #[derive(Debug)]
 pub(super) struct Entry {
     register: Arc<Register>,
@@ -217,7 +220,7 @@ impl Entry {
         self.listed.facts.number
     }
 
-    /// Whether the node is reached through a third one meanwhile, and not by this link.
+    /// Whether this link is direct although the peer is currently reached through a relay.
     pub(super) fn has_lost_its_way(&self) -> bool {
         let facts = &self.listed.facts;
         let node = Meant::Node {

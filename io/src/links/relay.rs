@@ -1,11 +1,12 @@
-//! A way around a wire that is cut: two nodes that do not reach each other speak through a third one that reaches both.
+//! Relayed links: two nodes that cannot reach each other connect through a third that reaches both.
 //!
 //! ```text
-//!  dialler ── handshake, whom it means ──▶ relay ── connects, if it has a link to that node of its own ──▶ dialled
-//!          ◀──────── bytes, as they are ────────▶
+//!  dialer ── handshake, names the target ──▶ relay ── connects, if it has a direct link to it ──▶ target
+//!         ◀────────── unmodified bytes ──────────▶
 //! ```
-//! The relay knows who asks and carries bytes. The two ends shake hands through it as they do without it, so it can change nothing that
-//! they say; and it leads nowhere but to nodes of its cluster.
+//! The relay authenticates the dialer and forwards bytes. The two ends perform their usual
+//! handshake through it, so it cannot alter what they state there. It connects only to nodes of its
+//! cluster.
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -21,10 +22,10 @@ use super::register::{Direction, LinkFacts};
 use crate::executor::rt;
 use crate::wire::Wire;
 
-/// Asks nodes that we reach for a way to one that we do not.
+/// Asks reachable nodes to relay a connection to an unreachable one.
 pub(super) async fn find_way(local: &Local, meant: &Meant) -> Option<Way> {
     for relay in relays(local, meant) {
-        // It connects, too, and everybody shakes hands.
+        // Allow time for the relay's own connection attempt and for the handshake.
         let patience = limits::LINK_CONNECT_MAX + limits::LINK_HANDSHAKE_MAX;
         if let Some(Some(way)) = rt::within(patience, ask(local, &relay, meant)).await {
             return Some(way);
@@ -33,7 +34,7 @@ pub(super) async fn find_way(local: &Local, meant: &Meant) -> Option<Way> {
     None
 }
 
-/// Some of the nodes to which we have links of our own: the longest standing.
+/// The relay candidates: a limited number of directly linked nodes, oldest link first.
 fn relays(local: &Local, meant: &Meant) -> Vec<LinkFacts> {
     let mut relays: Vec<LinkFacts> = Vec::new();
     for link in local.register().links() {
@@ -50,7 +51,7 @@ fn relays(local: &Local, meant: &Meant) -> Vec<LinkFacts> {
     relays
 }
 
-/// A connection that leads through this node to the one that is meant.
+/// Opens a connection to the target through the node of `link`.
 async fn ask(local: &Local, link: &LinkFacts, meant: &Meant) -> Option<Way> {
     let relay = &link.hello.identity;
     let address = *resolve(&relay.advertised.links).await.ok()?.first()?;
@@ -68,7 +69,7 @@ async fn ask(local: &Local, link: &LinkFacts, meant: &Meant) -> Option<Way> {
     Frame { body, ..bare }.encode(&mut request);
     send(&wire, &request).await?;
     let (kind, _) = receive(&wire, &mut unread).await?;
-    // The two ends speak TLS with each other, if they do.
+    // The two ends negotiate their own TLS, if they use it.
     wire.end_tls();
     (kind == Kind::Reply).then(|| Way {
         wire,
@@ -77,7 +78,8 @@ async fn ask(local: &Local, link: &LinkFacts, meant: &Meant) -> Option<Way> {
     })
 }
 
-/// Leads a node that asks to the one that it means, if we have a link to that, and carries what the two say until one of them ends it.
+/// Acts as the relay: connects to the requested node if a direct link to it exists, and forwards
+/// bytes until either side closes.
 pub(super) async fn serve(
     local: &Local,
     near: Rc<Wire>,
@@ -109,7 +111,7 @@ pub(super) async fn serve(
             carry(Rc::clone(&near), far, unread).await;
         }
     }
-    // Whoever asked sees that there is no way here.
+    // The close tells the dialer that this node cannot relay.
     near.end();
 }
 
@@ -125,7 +127,7 @@ async fn lead_on(local: &Local, near: &Wire, unread: &mut Vec<u8>) -> Option<Wir
     Some(way.wire)
 }
 
-/// Hands on what comes from one side to the other; ends both when either does.
+/// Forwards bytes in one direction, and closes both connections when either ends.
 async fn carry(from: Rc<Wire>, to: Rc<Wire>, first: Vec<u8>) {
     let mut bytes = first;
     while send(&to, &bytes).await.is_some() {
@@ -138,7 +140,7 @@ async fn carry(from: Rc<Wire>, to: Rc<Wire>, first: Vec<u8>) {
     to.end();
 }
 
-/// All of it; nothing if the other side has gone.
+/// Writes all of `bytes`. Returns `None` if the peer has disconnected.
 async fn send(wire: &Wire, bytes: &[u8]) -> Option<()> {
     let mut sent = 0;
     while sent < bytes.len() {
@@ -147,7 +149,7 @@ async fn send(wire: &Wire, bytes: &[u8]) -> Option<()> {
     Some(())
 }
 
-/// The next frame, taken out of what is unread.
+/// Reads the next frame and removes it from `unread`.
 async fn receive(wire: &Wire, unread: &mut Vec<u8>) -> Option<(Kind, Vec<u8>)> {
     loop {
         if let Some((frame, length)) = decode(unread, limits::LINK_HELLO_BYTES_MAX).ok()? {

@@ -1,5 +1,5 @@
-//! Those who are saying who they are. So many may at a time; beyond that whoever came first of the address that has most of them gives way,
-//! so that silence holds no place against a node.
+//! Limits the inbound handshakes in progress. At the limit, the oldest one from the address with
+//! the most is evicted, so silent connections cannot lock out a node.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -8,13 +8,13 @@ use std::rc::Rc;
 use crate::wire::Wire;
 use rollcall_core::limits;
 
-/// Somebody whose handshake is under way.
+/// An unauthenticated connection whose handshake is in progress.
 pub(super) struct Stranger {
     pub(super) from: SocketAddr,
     pub(super) wire: Rc<Wire>,
 }
 
-/// All of them, in the order in which they came.
+/// All handshakes in progress, in order of arrival.
 #[derive(Default)]
 pub(super) struct Strangers {
     came: u64,
@@ -22,7 +22,7 @@ pub(super) struct Strangers {
 }
 
 impl Strangers {
-    /// Lets one in: its number, and who has to go for it.
+    /// Adds a handshake. Returns its number, and the one evicted for it, if any.
     pub(super) fn enter(&mut self, stranger: Stranger) -> (u64, Option<Stranger>) {
         let given_way = (self.here.len() >= limits::LINK_HANDSHAKES_MAX)
             .then(|| self.most_crowded())
@@ -33,12 +33,12 @@ impl Strangers {
         (self.came, given_way)
     }
 
-    /// Its handshake has ended. False if it had to go before.
+    /// Removes a finished handshake. Returns false if it was already evicted.
     pub(super) fn leave(&mut self, number: u64) -> bool {
         self.here.remove(&number).is_some()
     }
 
-    /// The first of the address with most.
+    /// The oldest handshake of the address with the most.
     fn most_crowded(&self) -> Option<u64> {
         let mut of: BTreeMap<IpAddr, (usize, u64)> = BTreeMap::new();
         for (&number, stranger) in self.here.iter().rev() {

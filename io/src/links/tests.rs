@@ -1,4 +1,4 @@
-//! Nodes of one process that reach each other over loopback, and strangers that should not.
+//! Tests of nodes in one process that link over loopback, and of peers that must be refused.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -24,7 +24,7 @@ const SLOW: Topic = Topic(2);
 pub(super) const SECRET: &[u8] = b"correct-horse-battery";
 const SOON: Duration = Duration::from_secs(10);
 
-/// Gives back what it is asked, and counts what it is told.
+/// Echoes requests and counts notices.
 #[derive(Default)]
 struct Echo(Cell<usize>);
 
@@ -175,7 +175,7 @@ fn what_was_sent_is_counted_also_when_its_link_has_ended() {
     });
 }
 
-/// Where the kernel answers nobody: as many as may wait there to be accepted.
+/// An address where connection attempts time out, because its accept queue is full.
 fn silent_address() -> (Socket, SocketAddr, Vec<Socket>) {
     let socket = || Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
     let listener = socket();
@@ -279,7 +279,7 @@ fn a_link_that_is_refused_at_once_is_none_that_was_lost() {
         let one = Node::start(1);
         let bound = listener::bind_all(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)), 1);
         let bound = bound.expect("a free port");
-        // It says who it is, and nobody there takes a link of any purpose.
+        // This node completes the handshake but serves no purpose.
         let local = Local::new(identity(2, bound.address), secret(SECRET), None);
         Door::open(&local, bound.listeners).expect("a listener");
 
@@ -406,7 +406,7 @@ fn a_node_that_finds_itself_dials_no_more_and_a_purpose_that_nobody_serves_is_re
     });
 }
 
-/// Shakes hands as node 3 and then does nothing at all.
+/// Completes a handshake as node 3, and then neither reads nor writes.
 fn deaf(address: SocketAddr) -> TcpStream {
     let mut socket = TcpStream::connect(address).expect("it listens");
     let mut out = Vec::new();

@@ -1,4 +1,5 @@
-//! From an accepted socket to a connection: limits, refusals, and stopping while there is no room.
+//! Turns accepted sockets into connections: applies the limits, refuses, and pauses accepting while
+//! the table is full.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -15,10 +16,10 @@ use crate::seldom::Seldom;
 use super::speech::Speech;
 use super::{Admission, Connection, Deadline, Framing, Key, Net, Refusal, Service};
 
-/// One line about refusals per this time.
+/// At most one refusal is logged per interval.
 const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Whether this core accepts, and who is let in.
+/// Whether this core is accepting, and the limits that it applies.
 pub(super) struct Accepting {
     admission: Arc<Admission>,
     state: State,
@@ -28,11 +29,12 @@ pub(super) struct Accepting {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Accepts,
-    /// The process lacks something; asked again then, or when a connection of this core ends.
+    /// The process lacks descriptors or memory. Accepting resumes at `retry_at`, or when a
+    /// connection of this core ends.
     Lacking {
         retry_at: Instant,
     },
-    /// The table is full; asked again when a connection ends.
+    /// The table is full. Accepting resumes when a connection ends.
     Full,
     Stopped,
 }
@@ -67,13 +69,13 @@ impl Accepting {
 }
 
 impl<F: Framing> Net<F> {
-    /// Takes over a connection that was accepted elsewhere, with what was read of it.
+    /// Takes over a connection that was accepted elsewhere, with the bytes already read from it.
     pub fn adopt<S: Service<F>>(&mut self, socket: OwnedFd, unread: &[u8], service: &mut S) {
         let Some(key) = self.on_accepted(socket, service) else {
             return;
         };
         if let Some(connection) = self.slots.find(key) {
-            // How it speaks was found out there.
+            // The previous owner has established that it is plaintext.
             connection.speech = Speech::Plain;
             connection.partial.extend_from_slice(unread);
             self.partial_bytes += connection.partial.capacity();
@@ -86,7 +88,7 @@ impl<F: Framing> Net<F> {
         socket: OwnedFd,
         service: &mut S,
     ) -> Option<Key> {
-        // None if it was reset before we came to it.
+        // `None` if the client has already reset it.
         let (peer, local) = addresses(&socket)?;
         self.untaken.note_accepted(self.now);
         if self.slots.is_full() || self.accepting.state == State::Stopped {
@@ -103,7 +105,7 @@ impl<F: Framing> Net<F> {
             connection.speech = Speech::Unheard;
         }
         let key = self.slots.insert(connection);
-        // It fails only for a socket that is over, and its end is heard of soon.
+        // This fails only for a dead socket, whose end is reported soon.
         let _ = listener::spread_keepalive(&socket, key.slot as usize);
         if let Err(error) = self.transport.adopt(key, socket) {
             self.slots.remove(key);
@@ -124,14 +126,14 @@ impl<F: Framing> Net<F> {
         Some(key)
     }
 
-    /// A reset tells the client at once, so that it tries another node.
+    /// Resets the connection, so that the client tries another node at once.
     pub(super) fn refuse(&mut self, socket: &OwnedFd, peer: SocketAddr, refusal: Refusal) {
         match refusal {
             Refusal::Connections { .. } => self.traffic.refused += 1,
             Refusal::Some { .. } => self.traffic.refused_of_address += 1,
         }
         self.take_unheard_ends();
-        // Without it the client sees an orderly end, which it takes for the same.
+        // If this fails, the client sees a normal close and reacts the same way.
         let _ = SockRef::from(socket).set_linger(Some(Duration::ZERO));
         self.accepting.log_refusal(self.now, peer, refusal);
     }
@@ -147,7 +149,7 @@ impl<F: Framing> Net<F> {
         self.take_unheard_ends();
     }
 
-    /// Accepts again if there is hope.
+    /// Resumes accepting if the reason for the pause may be gone.
     pub(super) fn retry_accepting(&mut self, connection_ended: bool) -> bool {
         let again = match self.accepting.state {
             State::Accepts | State::Stopped => false,
@@ -177,7 +179,8 @@ impl<F: Framing> Net<F> {
     }
 }
 
-/// Both ends. A listener for IPv6 and IPv4 tells the latter as `::ffff:a.b.c.d`; to everybody else they are `a.b.c.d`.
+/// The remote and local address. A dual-stack listener reports IPv4 as `::ffff:a.b.c.d`, which is
+/// converted to `a.b.c.d`.
 fn addresses(socket: &OwnedFd) -> Option<(SocketAddr, SocketAddr)> {
     let socket = SockRef::from(socket);
     let peer = socket.peer_addr().ok()?.as_socket()?;
@@ -188,7 +191,7 @@ fn addresses(socket: &OwnedFd) -> Option<(SocketAddr, SocketAddr)> {
 fn canonical(address: SocketAddr) -> SocketAddr {
     match address.ip().to_canonical() {
         IpAddr::V4(ip) => SocketAddr::from((ip, address.port())),
-        // Its scope belongs to it.
+        // Keep the scope id.
         IpAddr::V6(_) => address,
     }
 }

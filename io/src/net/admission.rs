@@ -1,4 +1,4 @@
-//! How many connections a process takes, in all, from one address and of one application; shared by its cores.
+//! Connection limits for the process, per address and per application. All cores share the counts.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -7,16 +7,16 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// How many there may be; 0 is no limit.
+/// The connection limits. 0 means unlimited.
 #[derive(Clone, Debug, Default)]
 pub struct Most {
-    /// Of the process.
+    /// For the whole process.
     pub connections: usize,
-    /// From one address. Loopback is never limited.
+    /// Per address. Loopback is never limited.
     pub per_address: usize,
-    /// Of one application, as far as clients name theirs when they connect.
+    /// Per application, for clients that name theirs when they connect.
     pub per_app: usize,
-    /// Of those that have limits of their own: addresses and applications, as text.
+    /// Overrides for individual addresses and applications, keyed by their text.
     pub of: BTreeMap<Box<str>, usize>,
 }
 
@@ -25,11 +25,12 @@ pub struct Most {
 pub struct Admission {
     most: Most,
     connections: AtomicUsize,
-    /// Of addresses and applications that have a limit. At most two entries per connection.
+    /// Counts of the addresses and applications that have a limit. At most two entries per
+    /// connection.
     counted: Mutex<HashMap<Whose, usize>>,
 }
 
-/// Whose connections are counted together.
+/// A group of connections that share a limit.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Whose {
     /// Those from an address.
@@ -50,16 +51,16 @@ impl fmt::Display for Whose {
 /// Which limit refused a connection.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The process has all it may have.
+    /// The process has reached its limit.
     #[error("{limit} connections are open, which is the limit")]
     Connections {
         /// The limit.
         limit: usize,
     },
-    /// An address or an application has all it may have.
+    /// An address or an application has reached its limit.
     #[error("{limit} connections {whose} are open, which is the limit")]
     Some {
-        /// Which one.
+        /// The address or application.
         whose: Whose,
         /// The limit.
         limit: usize,
@@ -67,7 +68,7 @@ pub enum Refusal {
 }
 
 impl Admission {
-    /// Nothing open yet.
+    /// Starts with no open connections.
     pub fn new(most: Most) -> Arc<Self> {
         Arc::new(Self {
             most,
@@ -76,7 +77,7 @@ impl Admission {
         })
     }
 
-    /// Connections of the process.
+    /// The number of open connections in the process.
     pub fn connections(&self) -> usize {
         self.connections.load(Ordering::Relaxed)
     }
@@ -100,7 +101,7 @@ impl Admission {
         self.forget(&Whose::Address(address));
     }
 
-    /// One connection more of an application, if there may be.
+    /// Counts a connection toward an application's limit, or refuses it.
     pub fn place_of_app(self: &Arc<Self>, app: &str) -> Result<AppPlace, Refusal> {
         let whose = Whose::App(app.into());
         self.count(&whose)?;
@@ -156,7 +157,7 @@ impl Admission {
     }
 }
 
-/// One of the connections that an application may have, as long as this is held.
+/// Counts one connection toward an application's limit until dropped.
 #[derive(Debug)]
 pub struct AppPlace {
     admission: Arc<Admission>,
@@ -169,7 +170,7 @@ impl Drop for AppPlace {
     }
 }
 
-/// A connection that is counted as long as this is held.
+/// Counts one connection toward the process and address limits until dropped.
 #[derive(Debug)]
 pub struct Place {
     admission: Arc<Admission>,
@@ -177,7 +178,7 @@ pub struct Place {
 }
 
 impl Place {
-    /// One more of this address, if there may be.
+    /// Counts a connection from `address`, or refuses it.
     pub fn take(admission: &Arc<Admission>, address: IpAddr) -> Result<Self, Refusal> {
         admission.enter(address)?;
         let admission = Arc::clone(admission);
@@ -271,7 +272,7 @@ mod tests {
 
         assert!(taken.iter().all(Option::is_some));
         assert!(take("pay").is_none() && take("shop").is_none());
-        // Whoever does not say what it is cannot be limited by that.
+        // A client without an application name has no per-application limit.
         assert!([take(""), take("")].iter().all(Option::is_some));
         drop(taken);
         assert!(take("pay").is_some());

@@ -1,10 +1,10 @@
-//! The end of a connection: who decided it, what is still written, and when its slot is free.
+//! Closing a connection: who ended it, what is still written, and when its slot is freed.
 //!
 //! ```text
 //! Open ─ end ─► Flushing ─► Lingering ─► Releasing ─► slot free
-//!   └─── cut ──────────────────────────────┘
+//!   └─── abort ────────────────────────────┘
 //! ```
-//! Its owner is told once, when nothing more is written; a peer's end is told at once.
+//! The service is notified once: when nothing more is written, or at once if the peer closed.
 
 use std::net::Shutdown;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use super::speech::Speech;
 use super::{Connection, Deadline, EndedBy, Framing, Key, Net, Phase, Reason, Service};
 
 impl<F: Framing> Net<F> {
-    /// Decides the end of an open connection; what is queued is written first if `ended_by` allows it.
+    /// Starts closing an open connection. Queued output is written first if `ended_by` allows it.
     pub(super) fn end(&mut self, key: Key, ended_by: EndedBy) {
         if !ended_by.flushes() {
             return self.cut(key, ended_by);
@@ -48,7 +48,8 @@ impl<F: Framing> Net<F> {
         self.update_reading(key);
     }
 
-    /// Everything is written: tells the peer so, and waits for its end, as closing with unread bytes would reset what we wrote.
+    /// Closes the write side after the last byte, and waits for the peer to close. Closing with
+    /// unread input would send a reset that destroys the output.
     pub(super) fn shut(&mut self, key: Key, untold: Option<EndedBy>) {
         self.ended.extend(untold.map(|ended_by| (key, ended_by)));
         let Some(connection) = self.slots.find(key) else {
@@ -64,7 +65,7 @@ impl<F: Framing> Net<F> {
         self.update_reading(key);
     }
 
-    /// Ends a connection in any state, without writing what is queued.
+    /// Closes a connection in any state, discarding queued output.
     pub(super) fn cut(&mut self, key: Key, ended_by: EndedBy) {
         let Some(connection) = self.slots.find(key) else {
             return;
@@ -99,7 +100,8 @@ impl<F: Framing> Net<F> {
         self.schedule(key, Deadline::Close);
     }
 
-    /// What the kernel has dropped may be bytes or the end of any connection: all of them are begun anew.
+    /// Aborts all connections, because the dropped completions may have held data or the close of
+    /// any of them.
     pub(super) fn on_lost(&mut self) {
         tracing::error!(
             target: "rollcall_io::net::closing",
@@ -120,7 +122,7 @@ impl<F: Framing> Net<F> {
         told
     }
 
-    /// Looks at everything whose time has come.
+    /// Handles all expired deadlines.
     pub(super) fn meet_deadlines(&mut self) -> bool {
         let mut acted = self.retry_accepting(false);
         while let Some((key, deadline)) = self.slots.next_due(self.now) {
@@ -137,14 +139,15 @@ impl<F: Framing> Net<F> {
         acted
     }
 
-    /// When this connection misses this deadline, if it is under way.
+    /// When this deadline expires for the connection, if it applies.
     fn due(&mut self, key: Key, deadline: Deadline) -> Option<Instant> {
         let connection = self.slots.find(key)?;
         connection.due(deadline, &self.settings)
     }
 
-    /// Whom to cut when memory is short: of the few connections that are nearest to missing this deadline, because they get on least, the one
-    /// with the largest size. Looks at no others, however many there are.
+    /// Picks a connection to abort when memory is short: the largest of the few that are closest to
+    /// missing `deadline`, and so make the least progress. It examines only those few, however many
+    /// connections there are.
     pub(super) fn worst(
         &mut self,
         deadline: Deadline,
@@ -162,14 +165,14 @@ impl<F: Framing> Net<F> {
         self.slots.find(key).map(|connection| (key, &*connection))
     }
 
-    /// Takes out the entry of the connection that is nearest to missing this deadline.
+    /// Removes the heap entry of the connection that is closest to missing `deadline`.
     fn take_nearest(&mut self, deadline: Deadline) -> Option<Key> {
         let latest = self.now + self.timeout(deadline);
         loop {
             let (at, key) = self.slots.take_first(deadline)?;
             let Some(key) = key else { continue };
             match self.due(key, deadline) {
-                // It got on since the entry was made, and has another place.
+                // The connection has made progress since this entry, so reschedule it.
                 Some(due) if due.min(latest) > at => self.schedule(key, deadline),
                 Some(_) => return Some(key),
                 None => {}
@@ -195,7 +198,8 @@ impl<F: Framing> Net<F> {
             Deadline::Idle => self.settings.idle_close,
             Deadline::Frame => self.settings.frame_deadline,
             Deadline::Write => self.settings.write_stall_max,
-            // The shortest of all: a slot's entry must not be later than a later user needs.
+            // Use the shortest, because a slot's entry must not be later than any later phase or
+            // connection needs.
             Deadline::Close => {
                 let settings = &self.settings;
                 let shorter = settings.close_flush_max.min(settings.linger_max);

@@ -1,4 +1,4 @@
-//! One accepted socket as this core sees it: what came, what is owed, and how far its end is.
+//! The state of one accepted socket: buffered input, unsent output, and its closing phase.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::settings::Settings;
 use super::slots::Deadline;
 use super::speech::Speech;
 
-/// What is remembered of a connection between turns. An idle one holds no buffer.
+/// A connection's state between turns. An idle connection holds no buffer.
 #[derive(Debug)]
 pub(crate) struct Connection {
     pub(crate) peer: SocketAddr,
@@ -20,20 +20,20 @@ pub(crate) struct Connection {
     pub(crate) received_at: Instant,
     pub(crate) bytes_in: u64,
     pub(crate) bytes_out: u64,
-    /// The begun frame; or, while paused, everything that was not taken yet.
+    /// The incomplete frame or, while paused, all input that the service has not accepted.
     pub(crate) partial: Vec<u8>,
-    /// Bytes of `partial` from which it is worth looking for a frame again.
+    /// The length that `partial` must reach before it is parsed again.
     pub(crate) needed: usize,
     pub(crate) begun_at: Instant,
     pub(crate) out: Option<Box<Outgoing>>,
     pub(crate) flying: bool,
-    /// Length of the flight.
+    /// The length of the send in flight.
     pub(crate) flight_bytes: usize,
     pub(crate) progressed_at: Instant,
     pub(crate) phase: Phase,
     pub(crate) close_by: Instant,
     pub(crate) peer_ended: bool,
-    /// Bytes that came after its end was decided.
+    /// Bytes discarded since the connection started closing.
     pub(crate) thrown_away: usize,
     pub(crate) stops: Stops,
     pub(crate) is_dirty: bool,
@@ -42,29 +42,30 @@ pub(crate) struct Connection {
     pub(crate) turn_bytes: usize,
 }
 
-/// How far the end of a connection is.
+/// The closing phase of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
-    /// Frames come and go.
+    /// Frames are received and sent.
     Open,
-    /// Its end is decided; what was queued is being written. With a cause: its owner is not told yet.
+    /// The connection is closing, and queued output is being written. Holds the cause if the
+    /// service has not been notified yet.
     Flushing(Option<EndedBy>),
-    /// We shut it and wait for the peer's end.
+    /// The write side is closed, and the peer has yet to close.
     Lingering,
-    /// Nothing but the kernel's completions is waited for.
+    /// Only the kernel's completions are outstanding.
     Releasing,
 }
 
-/// Why nothing is read right now.
+/// The reasons why reading is paused.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Stops {
-    /// Its owner did not take a frame.
+    /// The service declined a frame.
     pub(crate) paused: bool,
-    /// Answers to more frames would find no room.
+    /// The output queue is full.
     pub(crate) no_room: bool,
-    /// It had its share of this turn.
+    /// The connection has used its receive budget for this turn.
     pub(crate) over_budget: bool,
-    /// Others agree on keys before it.
+    /// The connection is queued for its TLS handshake.
     pub(crate) in_line: bool,
 }
 
@@ -96,7 +97,7 @@ impl Connection {
         }
     }
 
-    /// Whether bytes should be received; those of a closing connection only to be dropped.
+    /// Whether to receive. A closing connection receives only to discard.
     pub(crate) fn wants_bytes(&self) -> bool {
         match self.phase {
             Phase::Open => self.takes_frames() && !self.stops.over_budget && !self.peer_ended,
@@ -105,7 +106,7 @@ impl Connection {
         }
     }
 
-    /// Whether frames are given to its owner.
+    /// Whether frames are passed to the service.
     pub(crate) fn takes_frames(&self) -> bool {
         let Stops {
             paused,
@@ -122,7 +123,7 @@ impl Connection {
         self.flying || self.speech.owes() || waits && self.speech.is_open()
     }
 
-    /// Memory for what was begun.
+    /// The memory held by incomplete frames and TLS records.
     pub(crate) fn begun_bytes(&self) -> usize {
         self.partial.capacity() + self.speech.begun_bytes()
     }
@@ -137,14 +138,14 @@ impl Connection {
         flight + self.out.as_ref().map_or(0, |out| out.owed())
     }
 
-    /// Notes that something is on its way.
+    /// Records the start of a send.
     pub(crate) fn fly(&mut self, flight: &Flight, now: Instant) {
         self.flying = true;
         self.flight_bytes = flight.len();
         self.progressed_at = now;
     }
 
-    /// Notes received bytes.
+    /// Records received bytes.
     pub(crate) fn count_received(&mut self, now: Instant, turn: u64, bytes: usize) {
         if self.turn != turn {
             self.turn = turn;
@@ -155,7 +156,7 @@ impl Connection {
         self.received_at = now;
     }
 
-    /// Its silence, its begun frame and its unread bytes count from `now` on.
+    /// Restarts the idle, frame and write timers at `now`.
     pub(crate) fn hear_anew(&mut self, now: Instant) {
         self.received_at = now;
         self.begun_at = now;
@@ -171,7 +172,8 @@ impl Connection {
             }
             Deadline::Frame => (open && self.has_begun()).then(|| {
                 if !self.takes_frames() {
-                    // What we do not take is never late; it is only the last to go when memory is short.
+                    // Input that this side has paused never times out. It is also the last to be
+                    // dropped when memory is short.
                     return Instant(u64::MAX);
                 }
                 let extra = self.partial.len() as u64 * 1000

@@ -1,4 +1,5 @@
-//! What a connection still has to send: own bytes and shared bodies in one order, appended here and written by the transport.
+//! A connection's unsent output: private bytes and shared bodies in one sequence, which the
+//! transport writes.
 
 use std::rc::Rc;
 
@@ -16,7 +17,7 @@ pub struct Outgoing {
 }
 
 impl Outgoing {
-    /// Where to append bytes of one's own. Append only: what is there is queued.
+    /// The buffer for private bytes. Only append to it, because its contents are already queued.
     pub fn bytes(&mut self) -> &mut Vec<u8> {
         &mut self.waiting.own
     }
@@ -30,13 +31,13 @@ impl Outgoing {
         }
     }
 
-    /// Reports `sent(tag)` when everything appended so far went to the kernel.
+    /// Calls the service's `sent(tag)` once everything appended so far has reached the kernel.
     pub fn mark(&mut self, tag: u32) {
         let end = self.waiting.len();
         self.waiting.marks.push((end, tag));
     }
 
-    /// Whether more may be queued. After a no, `writable` tells when to ask again.
+    /// Whether more may be queued. If not, the service's `writable` is called when there is room.
     pub fn has_room(&mut self) -> bool {
         let room = self.owed() < self.owed_bytes_max;
         self.wants_room |= !room;
@@ -48,13 +49,14 @@ impl Outgoing {
         self.waiting.len()
     }
 
-    /// The same without the longest shared body: one list is never a debt, whatever its length.
+    /// The queued bytes without the longest shared body, so that a single list never exceeds a
+    /// limit, whatever its length.
     pub(crate) fn debt(&self) -> usize {
         self.waiting.len() - self.waiting.longest_body
     }
 }
 
-/// Own bytes with shared bodies between them.
+/// Private bytes with shared bodies between them.
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
     own: Vec<u8>,
@@ -62,13 +64,13 @@ pub(crate) struct Batch {
     shared: Vec<(usize, Rc<Body>)>,
     shared_bytes: usize,
     longest_body: usize,
-    /// How much of it is counted among what the core's connections owe.
+    /// The part that is counted in the core's total of unsent bytes.
     charged: Charged,
     /// Ends of tagged parts, in bytes from the start.
     marks: Vec<(usize, u32)>,
 }
 
-/// Bytes and bodies of a batch.
+/// The private bytes and the number of bodies already counted.
 #[derive(Clone, Copy, Debug, Default)]
 struct Charged {
     own: usize,
@@ -76,7 +78,8 @@ struct Charged {
 }
 
 impl Batch {
-    /// Counts what was queued since the last call among what is owed. A body that others owe too is there already.
+    /// Adds what was queued since the last call to the core's total. A body that another connection
+    /// has queued is already counted.
     pub(crate) fn charge(&mut self, owed: &mut usize) {
         *owed += self.own.len() - self.charged.own;
         for (_, body) in &self.shared[self.charged.bodies..] {
@@ -88,7 +91,7 @@ impl Batch {
         };
     }
 
-    /// Nothing of it is owed any more.
+    /// Removes this batch from the core's total.
     pub(crate) fn discharge(&mut self, owed: &mut usize) {
         let Charged { own, bodies } = std::mem::take(&mut self.charged);
         *owed -= own;
@@ -97,7 +100,7 @@ impl Batch {
         }
     }
 
-    /// All its bytes.
+    /// The total length in bytes.
     pub(crate) fn len(&self) -> usize {
         self.own.len() + self.shared_bytes
     }
@@ -108,13 +111,13 @@ impl Batch {
         self.shared.push((self.own.len(), body));
     }
 
-    /// Memory it holds, whether used or not.
+    /// The allocated capacity in bytes.
     pub(crate) fn held_bytes(&self) -> usize {
         let parts = self.shared.capacity() * size_of::<(usize, Rc<Body>)>();
         self.own.capacity() + parts + self.marks.capacity() * size_of::<(usize, u32)>()
     }
 
-    /// Forgets everything and keeps memory only as far as the pool wants it.
+    /// Empties the batch, and frees buffers that are too large for the pool.
     pub(crate) fn clear(&mut self) {
         self.own.clear();
         self.shared.clear();
@@ -133,7 +136,7 @@ impl Batch {
     }
 }
 
-/// A batch on its way into the kernel, with how far it came.
+/// A batch being sent, with its progress.
 #[derive(Debug, Default)]
 pub(crate) struct Flight {
     batch: Batch,
@@ -145,42 +148,42 @@ pub(crate) struct Flight {
     body_done: usize,
     done: usize,
     marks_done: usize,
-    /// What is sent next, as TLS writes it; nothing on a connection without.
+    /// The TLS records to send next. Empty for plaintext.
     records: Records,
 }
 
-/// A part of a flight as TLS writes it: no more of it than one send takes, however long the flight.
+/// The encrypted form of one part of a batch, at most one send long.
 #[derive(Debug, Default)]
 struct Records {
     bytes: Vec<u8>,
     /// How much of it is in the kernel.
     done: usize,
-    /// The length of the part.
+    /// The length of the plaintext.
     text: usize,
 }
 
 impl Flight {
-    /// Takes everything out of `waiting`, which gets this flight's empty batch.
+    /// Swaps this empty batch with `waiting`.
     pub(crate) fn load(&mut self, waiting: &mut Batch) {
         std::mem::swap(&mut self.batch, waiting);
     }
 
-    /// Memory it holds, whether used or not.
+    /// The allocated capacity in bytes.
     pub(crate) fn held_bytes(&self) -> usize {
         self.batch.held_bytes() + self.records.bytes.capacity()
     }
 
-    /// All its bytes.
+    /// The total length in bytes.
     pub(crate) fn len(&self) -> usize {
         self.batch.len()
     }
 
-    /// Nothing of it is owed any more.
+    /// Removes this batch from the core's total of unsent bytes.
     pub(crate) fn discharge(&mut self, owed: &mut usize) {
         self.batch.discharge(owed);
     }
 
-    /// Makes it ready for the next batch.
+    /// Resets it for the next batch.
     pub(crate) fn clear(&mut self) {
         self.batch.clear();
         let batch = std::mem::take(&mut self.batch);
@@ -204,7 +207,7 @@ impl Flight {
         self.done == self.batch.len() && self.records.bytes.is_empty()
     }
 
-    /// Notes that the kernel took `bytes` more.
+    /// Records that the kernel accepted `bytes` more.
     pub(crate) fn advance(&mut self, bytes: usize) {
         let records = &mut self.records;
         if records.bytes.is_empty() {
@@ -219,7 +222,8 @@ impl Flight {
         }
     }
 
-    /// Makes records of what is sent next, behind the words of TLS itself, unless some are under way.
+    /// Encrypts the next part, after any TLS control records. Does nothing while earlier records
+    /// are unsent.
     pub(crate) fn seal(&mut self, conversation: &mut Conversation, owed: &mut usize) {
         if !self.records.bytes.is_empty() {
             return;
@@ -235,7 +239,7 @@ impl Flight {
             conversation.say_end(&mut bytes);
         }
         if self.done == 0 {
-            // Later ones take the place of the first.
+            // Only the first records are counted, because later ones reuse their buffer.
             self.batch.charged.own += bytes.len();
             *owed += bytes.len();
         }
@@ -246,7 +250,7 @@ impl Flight {
         };
     }
 
-    /// Whether there is something to send of what TLS has made.
+    /// Whether there are TLS records to send.
     pub(crate) fn has_records(&self) -> bool {
         !self.records.bytes.is_empty()
     }
@@ -275,18 +279,19 @@ impl Flight {
         taken
     }
 
-    /// Where the run of own bytes ends that is sent next.
+    /// The end of the run of private bytes that is sent next.
     fn own_end(&self) -> usize {
         let next_body = self.batch.shared.get(self.shared_done);
         next_body.map_or(self.batch.own.len(), |(at, _)| *at)
     }
 
-    /// What the next send takes of it.
+    /// The length of the next send.
     pub(crate) fn next_bytes(&self) -> usize {
         (self.len() - self.done).min(limits::SEND_BYTES_MAX)
     }
 
-    /// Calls `part` with the next unsent parts, in order, at most as many and as long as one send takes.
+    /// Calls `part` with the next unsent slices in order, up to the count and size limits of one
+    /// send.
     pub(crate) fn for_each_part<'a>(&'a self, mut part: impl FnMut(&'a [u8])) {
         match &self.records {
             Records { bytes, .. } if bytes.is_empty() => {
@@ -296,7 +301,7 @@ impl Flight {
         }
     }
 
-    /// The same before TLS, of so many bytes at most.
+    /// The same for the plaintext, up to `room` bytes.
     fn for_each_text<'a>(&'a self, mut room: usize, mut part: impl FnMut(&'a [u8])) {
         let mut part = |bytes: &'a [u8]| {
             let taken = &bytes[..bytes.len().min(room)];

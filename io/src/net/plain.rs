@@ -19,13 +19,13 @@ use crate::runtime::Alarm;
 use crate::sys::{Epoll, TimerFd};
 use crate::wake_handle::Ringer;
 
-/// Marks the timer among the ready; no slot is so large.
+/// The epoll token of the timer. No slot is this large.
 const TIMER: u64 = u64::MAX;
-/// Marks listeners among the ready; their index follows.
+/// The flag in a listener's epoll token. The low bits hold its index.
 const LISTENER: u64 = 1 << 62;
-/// Connections taken per listener and turn.
+/// Connections accepted per listener and turn.
 const ACCEPTS_PER_TURN_MAX: usize = 256;
-/// Sockets looked at in one turn.
+/// Ready sockets handled per turn.
 const READY_PER_TURN_MAX: usize = 1024;
 
 const READABLE: u32 = libc::EPOLLIN as u32;
@@ -44,7 +44,7 @@ pub(crate) struct PlainSockets {
     ready: Vec<libc::epoll_event>,
     ready_count: usize,
     ready_next: usize,
-    /// The ready socket that is being read until it has no more or had its share.
+    /// The socket being read until it is drained or has used its budget.
     reading: Option<Key>,
     /// The index of the ready listener, and how many more connections it may deliver in this turn.
     accepting: Option<(usize, usize)>,
@@ -59,14 +59,14 @@ struct Socket {
     socket: RawSocket,
     wants_bytes: bool,
     flight: Option<Box<Flight>>,
-    /// What the readiness queue watches for.
+    /// The events registered with epoll.
     watched: u32,
     waits_for_room: bool,
     is_over: bool,
 }
 
 impl PlainSockets {
-    /// Sockets that wake their core through `ringer` and accept from `listeners`.
+    /// Creates a transport that accepts from `listeners` and wakes the core on I/O.
     pub(crate) fn new(
         listeners: Vec<TcpListener>,
         ringer: &Ringer,
@@ -105,7 +105,7 @@ impl PlainSockets {
         (socket.generation == key.generation).then_some(socket)
     }
 
-    /// Tells the readiness queue what this socket waits for.
+    /// Updates the socket's epoll registration.
     fn watch(&mut self, key: Key) {
         let Self { epoll, sockets, .. } = self;
         let Some(socket) = sockets.get_mut(key.slot as usize).and_then(Option::as_mut) else {
@@ -148,7 +148,7 @@ impl PlainSockets {
     fn on_timer(&mut self) {
         self.fires_at = None;
         let mut count = [0; 8];
-        // Readable means that this read does not wait.
+        // The timer is readable, so this read does not block.
         let _ = self.timer.file().read(&mut count);
     }
 
@@ -170,7 +170,7 @@ impl PlainSockets {
                     self.accept(false);
                     return Some(Event::AcceptStopped(error));
                 }
-                // That one connection was gone before we came to it.
+                // That connection was already gone.
                 Err(_) => {}
             }
         }
@@ -204,16 +204,16 @@ impl PlainSockets {
         None
     }
 
-    /// A broken socket that nobody reads would be reported for ever.
+    /// Removes a socket from epoll, which would report a broken, unread socket forever.
     fn stop_watching(&mut self, key: Key) {
         let Self { epoll, sockets, .. } = self;
         if let Some(socket) = sockets.get_mut(key.slot as usize).and_then(Option::as_mut) {
-            // It fails only if it is not watched any more.
+            // This fails only if it was already removed.
             let _ = epoll.remove(socket.socket.as_fd());
         }
     }
 
-    /// The next piece of the socket that is being read.
+    /// Reads the next chunk of the current socket.
     fn read_some(&mut self) -> Option<Event> {
         let key = self.reading?;
         let Self {
@@ -264,7 +264,7 @@ impl PlainSockets {
             return self.watch(key);
         }
         let flight = socket.flight.take().expect("just borrowed");
-        // Bounded by the sockets: each has one flight.
+        // Bounded by the sockets: each has one send in flight.
         self.events.push_back(Event::Sent(key, flight, result));
     }
 
@@ -305,7 +305,7 @@ impl Transport for PlainSockets {
     fn poll(&mut self) {
         self.alarm.acknowledge();
         self.ready_next = 0;
-        // Interrupted counts as nothing ready: the queue is asked again next turn.
+        // An interruption counts as no events. The next turn polls again.
         self.ready_count = self.epoll.take_ready(&mut self.ready).unwrap_or(0);
     }
 
@@ -398,14 +398,15 @@ impl Transport for PlainSockets {
 
     fn shutdown(&mut self, key: Key, how: Shutdown) {
         if let Some(socket) = self.socket(key) {
-            // It fails only when the peer has reset the connection, which reading tells.
+            // This fails only if the peer has reset the connection, which a read reports.
             let _ = socket.socket.shutdown(how);
         }
     }
 
     fn reset_on_close(&mut self, key: Key) {
         if let Some(socket) = self.socket(key) {
-            // Without it the peer sees an orderly end after what the kernel still holds; nothing is lost by that.
+            // If this fails, the peer sees a normal close after the buffered data, which is
+            // harmless.
             let _ = socket.socket.set_linger(Some(Duration::ZERO));
         }
     }
@@ -416,7 +417,7 @@ impl Transport for PlainSockets {
         }
         self.stop_watching(key);
         let socket = self.sockets[key.slot as usize].take();
-        // Bounded by the sockets: each has one flight and is released once.
+        // Bounded by the sockets: each has one send in flight and is released once.
         if let Some(flight) = socket.and_then(|socket| socket.flight) {
             let ended = io::Error::from(ErrorKind::ConnectionAborted);
             self.events.push_back(Event::Sent(key, flight, Err(ended)));
@@ -425,7 +426,7 @@ impl Transport for PlainSockets {
     }
 
     fn abandon(&mut self, key: Key) {
-        // Nothing of these sockets is ever under way.
+        // This transport never has operations in the kernel.
         self.release(key);
     }
 

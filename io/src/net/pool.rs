@@ -1,4 +1,5 @@
-//! Buffers of a core that wait for their next use, so that a busy core allocates nothing and an idle connection holds nothing.
+//! A core's pool of reusable buffers, so that a busy core allocates nothing and an idle connection
+//! holds nothing.
 
 use rollcall_core::limits;
 
@@ -11,7 +12,7 @@ pub(crate) struct Pool {
     outgoing: Shelf<Box<Outgoing>>,
     flights: Shelf<Box<Flight>>,
     partials: Shelf<Vec<u8>>,
-    /// Bytes of all queues and flights that are in use.
+    /// The bytes in all output queues and sends in flight.
     owed: usize,
 }
 
@@ -23,22 +24,22 @@ impl Pool {
         out
     }
 
-    /// Bytes that all connections owe together, as of their last charge.
+    /// The unsent bytes of all connections, as of their last `charge`.
     pub(crate) fn owed(&self) -> usize {
         self.owed
     }
 
-    /// Bytes of the buffers that wait here.
+    /// The bytes of the pooled buffers.
     pub(crate) fn kept(&self) -> usize {
         self.outgoing.bytes + self.flights.bytes + self.partials.bytes
     }
 
-    /// Counts what was queued.
+    /// Counts newly queued output.
     pub(crate) fn charge(&mut self, out: &mut Outgoing) {
         out.waiting.charge(&mut self.owed);
     }
 
-    /// Takes a queue back.
+    /// Returns a queue to the pool.
     pub(crate) fn keep_outgoing(&mut self, mut out: Box<Outgoing>) {
         out.waiting.discharge(&mut self.owed);
         out.waiting.clear();
@@ -46,29 +47,29 @@ impl Pool {
         self.outgoing.keep(out);
     }
 
-    /// An empty flight.
+    /// An empty send.
     pub(crate) fn flight(&mut self) -> Box<Flight> {
         self.flights.take()
     }
 
-    /// Has TLS make records of what a flight sends next, unless some are under way.
+    /// Encrypts the next part of a send, unless earlier records are unsent.
     pub(crate) fn seal(&mut self, flight: &mut Flight, conversation: &mut Conversation) {
         flight.seal(conversation, &mut self.owed);
     }
 
-    /// Takes a flight back.
+    /// Returns a send to the pool.
     pub(crate) fn keep_flight(&mut self, mut flight: Box<Flight>) {
         flight.discharge(&mut self.owed);
         flight.clear();
         self.flights.keep(flight);
     }
 
-    /// An empty buffer for a begun frame.
+    /// An empty buffer for an incomplete frame.
     pub(crate) fn partial(&mut self) -> Vec<u8> {
         self.partials.take()
     }
 
-    /// Takes a frame's buffer back.
+    /// Returns a frame buffer to the pool.
     pub(crate) fn keep_partial(&mut self, mut partial: Vec<u8>) {
         partial.clear();
         if partial.capacity() > 0 && partial.capacity() <= limits::POOLED_BUFFER_BYTES_MAX {
@@ -77,7 +78,7 @@ impl Pool {
     }
 }
 
-/// Something that holds memory while it is empty.
+/// A buffer that keeps its capacity while empty.
 trait Reusable: Default {
     fn held_bytes(&self) -> usize;
 }

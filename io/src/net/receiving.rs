@@ -1,7 +1,8 @@
-//! From received bytes to frames.
+//! Turns received bytes into frames.
 //!
-//! A frame that lies whole in a receive buffer is given to its owner from there. Only a begun frame is copied, to a buffer that grows with
-//! what was received and never with what was announced.
+//! A frame that is complete in a receive buffer is passed to the service in place. Only an
+//! incomplete frame is copied, into a buffer that grows with the bytes received, never with the
+//! announced length.
 
 use std::io;
 
@@ -15,17 +16,17 @@ use super::{
     Connection, Deadline, EndedBy, Flow, FrameLen, Framing, Key, Net, Phase, Reason, Service,
 };
 
-/// Why no further frame was taken from some bytes.
+/// Why frame parsing stopped.
 enum Rest<E> {
-    /// The next frame needs so many bytes.
+    /// The next frame needs this many bytes.
     Begun { needed: usize },
-    /// The owner did not take it.
+    /// The service declined the frame.
     Paused,
-    /// Its answer would find no room.
+    /// The output queue is full.
     NoRoom,
-    /// The owner wants no more.
+    /// The service closed the connection.
     Closed(EndedBy),
-    /// It is no frame.
+    /// The bytes are not a valid frame.
     Bad(E),
 }
 
@@ -67,7 +68,7 @@ impl<F: Framing> Net<F> {
         }
     }
 
-    /// Gives its owner the frames that came, with those that were kept.
+    /// Passes the frames in the buffered input and `chunk` to the service.
     pub(super) fn take_in<S: Service<F>>(
         &mut self,
         key: Key,
@@ -123,7 +124,7 @@ impl<F: Framing> Net<F> {
         self.bound_partials();
     }
 
-    /// Offers what a paused connection held back, then reads on.
+    /// Offers a paused connection's buffered frames, then resumes reading.
     pub(super) fn offer_again<S: Service<F>>(&mut self, key: Key, service: &mut S) {
         let now = self.now;
         let Some(connection) = self.slots.find(key) else {
@@ -205,7 +206,7 @@ impl<F: Framing> Net<F> {
         self.end(key, ended_by);
     }
 
-    /// Marks a connection that got answers, and takes an unused queue away from one that did not.
+    /// Schedules a flush if there is output, and otherwise returns the queue to the pool.
     fn after_append(&mut self, key: Key) {
         let Some(connection) = self.slots.find(key) else {
             return;
@@ -236,7 +237,8 @@ impl<F: Framing> Net<F> {
         }
     }
 
-    /// Nothing more comes from or goes to a connection: its peer is gone, or this host lacks what it takes, which is no fault of the peer.
+    /// Handles a socket error: either the peer is gone, or this host lacks a resource, which is not
+    /// the peer's fault.
     pub(super) fn on_broken(&mut self, key: Key, error: &io::Error) {
         let Some(connection) = self.slots.find(key) else {
             return;
@@ -252,8 +254,9 @@ impl<F: Framing> Net<F> {
         }
     }
 
-    /// Cuts begun frames that get on least until all of them together fit: neither many small ones nor a few that were begun large and left
-    /// so keep others from ending theirs.
+    /// Aborts the connections whose incomplete frames make the least progress, until all fit the
+    /// limit. Neither many small frames nor a few large abandoned ones can then block other
+    /// clients.
     pub(super) fn bound_partials(&mut self) {
         while self.partial_bytes > self.settings.partial_bytes_max {
             let size = Connection::begun_bytes;
@@ -266,8 +269,8 @@ impl<F: Framing> Net<F> {
     }
 }
 
-/// Gives the begun frame to its owner, then those behind it from where they lie. Answers with the frames taken. Only what the begun one lacks
-/// is copied, and what is not taken.
+/// Completes the buffered frame, then passes on the following frames in place. Returns the number
+/// accepted. Copies only the rest of the buffered frame and what the service did not accept.
 fn hear<F: Framing, S: Service<F>>(
     id: ConnectId,
     connection: &mut Connection,
@@ -303,7 +306,8 @@ fn hear<F: Framing, S: Service<F>>(
     (frames + offered, rest)
 }
 
-/// Gives frames to their owner until one is not whole or not taken. Answers with the bytes and frames taken.
+/// Passes frames to the service until one is incomplete or declined. Returns the bytes and frames
+/// accepted.
 fn offer<F: Framing, S: Service<F>>(
     id: ConnectId,
     bytes: &[u8],

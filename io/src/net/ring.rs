@@ -1,7 +1,8 @@
-//! The transport of choice: one private io_uring per core for accept, receive and send.
+//! The preferred transport: one private io_uring per core for accept, receive and send.
 //!
-//! Multishot accept and receive with one ring of provided buffers, one send per dirty connection and turn. All completions are
-//! run by this core when it asks for them, and ring the core's bell only while it sleeps.
+//! It uses multishot accept and receive with one ring of provided buffers, and one send per dirty
+//! connection and turn. Completions run when the core polls, and signal its eventfd only while it
+//! sleeps.
 
 mod buffers;
 mod operation;
@@ -27,14 +28,14 @@ use operation::{Completion, Operation, key_of, user_data};
 use queues::Queues;
 use sending::Sending;
 
-/// A core's ring. Lives and dies on the core's thread.
+/// A core's ring. It is created, used and dropped on the core's thread.
 pub(crate) struct NetRing {
     queues: Queues,
     buffers: SharedBuffers,
     listeners: Vec<Listening>,
     accepts: bool,
     sockets: Vec<Socket>,
-    /// Receives to be started with the next submit, when buffers were returned.
+    /// Receives to start with the next submit, after buffers were returned.
     to_arm: Vec<Key>,
     released: VecDeque<Key>,
     #[expect(
@@ -48,7 +49,7 @@ pub(crate) struct NetRing {
 struct Listening {
     socket: Option<TcpListener>,
     is_armed: bool,
-    /// How often the accept under way may have been lost.
+    /// How often this listener's accept may have been lost. It serves as the generation of its key.
     times_lost: u32,
 }
 
@@ -78,7 +79,7 @@ struct Timer {
 }
 
 impl NetRing {
-    /// A ring that rings `bell` (an eventfd) and accepts from `listeners`.
+    /// Creates a ring that accepts from `listeners` and signals the given eventfd.
     pub(crate) fn new(
         listeners: Vec<TcpListener>,
         bell: BorrowedFd<'_>,
@@ -168,7 +169,7 @@ impl NetRing {
         }
     }
 
-    /// Any accept, and the timer, may be among what was lost: they are asked for again.
+    /// Rearms the accepts and the timer, whose completions may have been dropped.
     fn begin_anew(&mut self) {
         for index in 0..self.listeners.len() {
             let key = self.listener_key(index);
@@ -260,7 +261,7 @@ impl NetRing {
         Some(Event::Sent(key, flight, result))
     }
 
-    /// Closes a socket that is being released and has nothing under way.
+    /// Closes a socket that is being released, once it has no operation in flight.
     fn settle(&mut self, key: Key) {
         let Some(socket) = self.socket(key) else {
             return;
@@ -343,7 +344,7 @@ impl Transport for NetRing {
                     self.timer.fires_at = None;
                     None
                 }
-                // Whether a cancel found its target shows in the target's own completion.
+                // The target's own completion shows whether a cancel succeeded.
                 Some(Operation::Cancel) | None => None,
             };
             if event.is_some() {
@@ -375,7 +376,7 @@ impl Transport for NetRing {
 
     fn close_listeners(&mut self) {
         self.accept(false);
-        // The accept under way holds the socket until its cancel is submitted.
+        // The pending accept holds the socket until its cancel is submitted.
         self.queues.enter();
         for listening in &mut self.listeners {
             listening.socket = None;
@@ -413,7 +414,8 @@ impl Transport for NetRing {
                 socket.receive = Receive::Cancelled;
                 self.queues.cancel(Operation::Receive, key);
             }
-            // Armed is what is wanted, or the end of a cancelled receive will look again.
+            // Either the state is as requested, or the completion of the cancelled receive rechecks
+            // it.
             _ => {}
         }
     }
@@ -433,14 +435,15 @@ impl Transport for NetRing {
 
     fn shutdown(&mut self, key: Key, how: Shutdown) {
         if let Some(fd) = self.socket(key).and_then(|socket| socket.fd.as_ref()) {
-            // It fails only when the peer has reset the connection, which its receive tells.
+            // This fails only if the peer has reset the connection, which the receive reports.
             let _ = SockRef::from(fd).shutdown(how);
         }
     }
 
     fn reset_on_close(&mut self, key: Key) {
         if let Some(fd) = self.socket(key).and_then(|socket| socket.fd.as_ref()) {
-            // Without it the peer sees an orderly end after what the kernel still holds; nothing is lost by that.
+            // If this fails, the peer sees a normal close after the buffered data, which is
+            // harmless.
             let _ = SockRef::from(fd).set_linger(Some(Duration::ZERO));
         }
     }
@@ -503,7 +506,7 @@ impl Transport for NetRing {
 impl Drop for NetRing {
     fn drop(&mut self) {
         if !self.queues.finish() {
-            // The kernel may still read sends and write to buffers: leaking them is the safe end.
+            // The kernel may still read the sends and write to the buffers, so they must be leaked.
             self.buffers.leak();
             std::mem::forget(std::mem::take(&mut self.sockets));
         }

@@ -1,6 +1,7 @@
-//! From queued bytes to the kernel: one send per dirty connection and turn, at most one in flight.
+//! Sends queued output: one send per dirty connection and turn, and at most one in flight.
 //!
-//! Long lists share what a turn may copy, and go out piece by piece in turns; what is short never waits for them.
+//! Long sends share a byte budget per turn and go out in pieces, round-robin. Short sends never
+//! wait for them.
 
 use std::collections::VecDeque;
 use std::io;
@@ -11,12 +12,12 @@ use super::outgoing::Flight;
 use super::speech::Speech;
 use super::{Connection, Deadline, EndedBy, Framing, Key, Net, Phase, Reason, Service};
 
-/// Where long flights wait.
+/// Long sends that are waiting for a later turn.
 #[derive(Default)]
 pub(super) struct Runway {
-    /// Each connection has one flight at most.
+    /// At most one entry per connection.
     waiting: VecDeque<(Key, Box<Flight>)>,
-    /// What went in this turn.
+    /// The bytes of long sends started in this turn.
     bytes: usize,
 }
 
@@ -27,7 +28,8 @@ impl Runway {
 }
 
 impl<F: Framing> Net<F> {
-    /// Begins a turn with the long flights that the last one had no room for. False if there were none.
+    /// Starts a turn with the long sends that the last turn deferred. Returns false if there were
+    /// none.
     pub(super) fn launch_waiting(&mut self) -> bool {
         self.runway.bytes = 0;
         let had_some = !self.runway.is_empty();
@@ -49,13 +51,13 @@ impl<F: Framing> Net<F> {
         for key in dirty.drain(..) {
             self.start_send(key);
         }
-        // Nothing was marked meanwhile except by cuts, which have nothing to send.
+        // Only aborts marked connections meanwhile, and they have nothing to send.
         dirty.append(&mut self.dirty);
         self.dirty = dirty;
         self.bound_owed();
     }
 
-    /// Cuts those that get on least until all that is owed fits.
+    /// Aborts the slowest readers until the core's unsent output fits its limit.
     fn bound_owed(&mut self) {
         let mut freed = 0;
         while self.pool.owed() > self.settings.owed_bytes_per_core_max + freed {
@@ -64,7 +66,7 @@ impl<F: Framing> Net<F> {
             };
             let (peer, bytes) = (connection.peer, connection.flight_bytes);
             tracing::warn!(target: "rollcall_io::net::sending", %peer, bytes, "closing slow reader: unsent data exceeds this core's memory limit");
-            // Its flight comes back in a later turn.
+            // Its send in flight is freed only in a later turn.
             freed += bytes;
             self.cut(key, EndedBy::Us(Reason::SlowReader));
         }
@@ -95,7 +97,7 @@ impl<F: Framing> Net<F> {
             return;
         }
         if !can_say {
-            // Words of TLS itself, on which the rest waits.
+            // Send only TLS control records. The rest waits for the handshake.
             match out.owed() {
                 0 => self.pool.keep_outgoing(out),
                 _ => connection.out = Some(out),
@@ -162,7 +164,7 @@ impl<F: Framing> Net<F> {
         self.after_flight(key);
     }
 
-    /// Sends what TLS itself has to say, and nothing else.
+    /// Sends only TLS control records.
     fn launch_own(&mut self, key: Key) {
         let flight = self.pool.flight();
         if let Some(connection) = self.slots.find(key) {
@@ -172,7 +174,8 @@ impl<F: Framing> Net<F> {
         self.schedule(key, Deadline::Write);
     }
 
-    /// Sends what is next of a flight, unless that is long and must wait for another turn. What TLS makes of it is made now, and only of that.
+    /// Sends the next part, or defers it if it is long and this turn's budget is spent. Only the
+    /// part being sent is encrypted.
     fn launch(&mut self, key: Key, mut flight: Box<Flight>) {
         let bytes = flight.next_bytes();
         if bytes > limits::SHORT_SEND_BYTES {
@@ -188,7 +191,7 @@ impl<F: Framing> Net<F> {
         {
             self.pool.seal(&mut flight, conversation);
             if !flight.has_records() {
-                // Its keys have said all they may, or it was broken off while this waited.
+                // The TLS keys are exhausted, or the session failed while this send waited.
                 connection.flying = false;
                 self.pool.keep_flight(flight);
                 return self.cut(key, EndedBy::Us(Reason::LocalError));

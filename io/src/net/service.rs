@@ -1,4 +1,4 @@
-//! What a network table tells its owner, and what the owner may answer.
+//! The callbacks from a connection table to its service, and their results.
 
 use std::net::SocketAddr;
 
@@ -7,7 +7,7 @@ use rollcall_core::model::names::ConnectId;
 use super::outgoing::Outgoing;
 use crate::tls::Shown;
 
-/// How bytes are cut into frames; the table knows no protocol.
+/// Splits bytes into frames. The table itself knows no protocol.
 pub trait Framing {
     /// Why bytes cannot be a frame.
     type Error;
@@ -16,93 +16,95 @@ pub trait Framing {
     fn frame_len(bytes: &[u8]) -> Result<FrameLen, Self::Error>;
 }
 
-/// What is known about the frame at the start of some bytes.
+/// The length of the frame at the start of a buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameLen {
-    /// It is all there and this long.
+    /// The frame is complete and has this length.
     Complete(usize),
-    /// It is known to need at least so many bytes; more than there are.
+    /// The frame needs more bytes than the buffer has.
     Incomplete {
-        /// Bytes from the start of the frame.
+        /// The minimum length, from the start of the frame.
         needed: usize,
     },
 }
 
-/// The owner of the connections of one core. Everything is called from [`super::Net::poll`].
+/// Handles the connections of one core. All methods are called from [`super::Net::poll`].
 pub trait Service<F: Framing> {
-    /// A connection was accepted; `local` tells the listener.
+    /// A connection was accepted. `local` identifies the listener.
     fn opened(&mut self, id: ConnectId, peer: SocketAddr, local: SocketAddr);
 
-    /// A client has shown a certificate, before its first frame.
+    /// The client presented a certificate. Called before its first frame.
     fn introduced(&mut self, _id: ConnectId, _shown: &Shown) {}
 
-    /// One complete frame. Answers are appended to `out`, which belongs to this connection.
+    /// Handles a complete frame. Responses are appended to `out`, this connection's queue.
     fn frame(&mut self, id: ConnectId, bytes: &[u8], out: &mut Outgoing) -> Flow;
 
-    /// What came is no frame. A last answer may be appended; the connection is closed when it was written.
+    /// The input is not a valid frame. A final response may be appended, after which the connection
+    /// closes.
     fn bad_frame(&mut self, id: ConnectId, error: &F::Error, out: &mut Outgoing);
 
-    /// The last byte before this mark went to the kernel.
+    /// All bytes before this mark have reached the kernel.
     fn sent(&mut self, id: ConnectId, tag: u32);
 
-    /// There is room again, after [`Outgoing::has_room`] said no.
+    /// There is room again, after [`Outgoing::has_room`] returned false.
     fn writable(&mut self, id: ConnectId);
 
-    /// Nothing more comes from or goes to this connection. Called once for each `opened`, after its last frame.
+    /// The connection has ended. Called once for each `opened`, after its last frame.
     fn closed(&mut self, id: ConnectId, ended_by: EndedBy);
 }
 
 /// What to do after a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flow {
-    /// It was taken; the next one may come.
+    /// The frame was accepted.
     Continue,
-    /// It was not taken: nothing more is read until [`super::Net::resume`], then it is offered again.
+    /// The frame was declined. Reading pauses until [`super::Net::resume`], which offers it again.
     Pause,
-    /// It was taken and is the last: the connection is closed when what is queued was written.
+    /// The frame was accepted and is the last. The connection closes once its output is written.
     Close(EndedBy),
 }
 
-/// Who ended a connection; decides what happens to what the client published.
+/// Who ended a connection. This decides what happens to the client's publishers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum EndedBy {
     /// The peer closed or reset it, or the kernel found the peer gone.
     Peer,
-    /// The same, while this core stood still: perhaps because of that.
+    /// The same, but during a stall of this core, which may have been the cause.
     PeerUnheard,
-    /// No byte came for the idle time.
+    /// The idle timeout expired.
     Silent,
-    /// We did.
+    /// This node closed it.
     Us(Reason),
     /// An operator asked for it.
     Operator,
 }
 
-/// Why we ended a connection.
+/// Why this node closed a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reason {
-    /// It owed more than a slow reader may.
+    /// Its unsent output exceeded a limit.
     SlowReader,
-    /// It took no byte for too long.
+    /// It read nothing for too long.
     Stalled,
     /// The partial frames of its core took too much memory.
     PartialLimit,
-    /// What it sent is no frame.
+    /// It sent an invalid frame.
     BadFrame,
     /// A limit of connections or registrations.
     Limit,
-    /// This node is going down.
+    /// This node is shutting down.
     Drain,
-    /// A begun frame did not end in time.
+    /// An incomplete frame timed out.
     FrameDeadline,
     /// This host lacks memory for it.
     LocalError,
-    /// Its client may not come any more.
+    /// The client's permission was revoked.
     NoRight,
 }
 
 impl EndedBy {
-    /// Whether what is queued is written before the end; the others cannot or should not take it.
+    /// Whether queued output is written before closing. In the other cases the client cannot or
+    /// should not receive it.
     pub(crate) fn flushes(self) -> bool {
         matches!(
             self,

@@ -1,4 +1,5 @@
-//! The numbers a network table works with; the product takes them from the limits, tests make them small.
+//! The options of a connection table. A node takes them from the limits, and tests use smaller
+//! values.
 
 use std::time::Duration;
 
@@ -6,34 +7,35 @@ use rollcall_core::limits;
 
 use crate::tls::PortTls;
 
-/// Bounds and time-outs of one core's connections.
+/// The limits and timeouts of one core's connections.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// A connection without a received byte for so long is closed.
+    /// A connection that receives nothing for this long is closed.
     pub idle_close: Duration,
-    /// How long a begun frame may take, before its size is counted, and how long it may get no byte.
+    /// The base timeout for completing a frame, and the longest gap within one.
     pub frame_deadline: Duration,
-    /// Adds a second to the frame deadline for so many received bytes.
+    /// Each multiple of this many received bytes extends the frame timeout by a second.
     pub frame_bytes_per_second_min: usize,
     /// How long a send may make no progress.
     pub write_stall_max: Duration,
-    /// How long a closing connection may take to get rid of what was queued.
+    /// How long a closing connection may take to write its queued output.
     pub close_flush_max: Duration,
-    /// How long a connection that we shut waits for the peer's end.
+    /// How long to wait for the peer to close after the write side is closed.
     pub linger_max: Duration,
-    /// Bytes of such a connection that are read and thrown away.
+    /// The most bytes to read and discard during that wait.
     pub linger_bytes_max: usize,
     /// How long a socket that is being closed may wait for the kernel.
     pub release_max: Duration,
-    /// Owed bytes from which `has_room` says no; without the longest body among them, from which no further frame is offered.
+    /// The queued bytes at which `has_room` returns false. Reading pauses when the queue reaches
+    /// this without its longest body.
     pub owed_bytes_max: usize,
-    /// Owed bytes, without the longest body among them, from which a connection is cut.
+    /// The queued bytes, without the longest body, above which a connection is aborted.
     pub owed_bytes_cut: usize,
-    /// What all connections of this core may owe together.
+    /// The limit on the unsent bytes of all connections of this core.
     pub owed_bytes_per_core_max: usize,
-    /// All partial frames of this core together.
+    /// The limit on the memory for all incomplete frames of this core.
     pub partial_bytes_max: usize,
-    /// Bytes received per connection and turn before others have their turn.
+    /// The receive budget per connection and turn.
     pub receive_bytes_per_turn_max: usize,
     /// Connections of this core; at the limit it stops accepting until one ends.
     pub connections_max: usize,
@@ -41,9 +43,9 @@ pub struct Settings {
     pub receive_buffers: u16,
     /// Bytes of one such buffer.
     pub receive_buffer_bytes: u32,
-    /// How long not to accept after the process ran out of descriptors.
+    /// How long to pause accepting after the process ran out of descriptors.
     pub accept_retry: Duration,
-    /// What clients may or must do about TLS; without it they speak in the clear.
+    /// Whether clients may or must use TLS. `None` means plaintext only.
     pub tls: Option<PortTls>,
 }
 

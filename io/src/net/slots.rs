@@ -1,4 +1,4 @@
-//! The table of a core's connections: stable slots whose use count never repeats, and the deadlines of each.
+//! The slots of a core's connections, whose keys are never reused, and their deadlines.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -9,14 +9,16 @@ use rollcall_core::machine::Instant;
 use super::connection::Connection;
 use super::transport::Key;
 
-/// Connections by slot. A slot is used again only under the next generation, and retired when they are used up.
+/// Connections by slot. A slot is reused only with the next generation, and retired when its
+/// generations run out.
 #[derive(Debug)]
 pub(crate) struct Slots {
     slots: Vec<Slot>,
     free: Vec<u32>,
     live: usize,
     most: usize,
-    /// By kind, at most one entry per slot; looked at again when it passes, so that traffic never touches it.
+    /// One heap per kind, with at most one entry per slot. An entry is rechecked when it expires,
+    /// so traffic never updates a heap.
     deadlines: [BinaryHeap<Reverse<(Instant, u32)>>; Deadline::ALL.len()],
 }
 
@@ -28,21 +30,21 @@ struct Slot {
     connection: Option<Box<Connection>>,
 }
 
-/// What can be late about a connection.
+/// The kinds of timeout of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Deadline {
-    /// It sends nothing.
+    /// The client sends nothing.
     Idle,
-    /// A begun frame does not end.
+    /// A frame stays incomplete.
     Frame,
-    /// It takes nothing.
+    /// The client reads nothing.
     Write,
-    /// Its end takes too long.
+    /// Closing takes too long.
     Close,
 }
 
 impl Slots {
-    /// An empty table for at most `most` connections.
+    /// Creates an empty table with a limit on its connections.
     pub(crate) fn new(most: usize) -> Self {
         Self {
             slots: Vec::new(),
@@ -85,7 +87,7 @@ impl Slots {
         }
     }
 
-    /// Ends the use of a slot.
+    /// Removes a connection and frees its slot.
     pub(crate) fn remove(&mut self, key: Key) -> Option<Box<Connection>> {
         let place = self.slots.get_mut(key.slot as usize)?;
         if place.generation != key.generation {
@@ -109,7 +111,7 @@ impl Slots {
         place.connection.as_deref_mut()
     }
 
-    /// What every connection is late with counts from `now` on.
+    /// Restarts the timers of all connections at `now`.
     pub(crate) fn hear_anew(&mut self, now: Instant) {
         for place in &mut self.slots {
             if let Some(connection) = place.connection.as_deref_mut() {
@@ -133,10 +135,11 @@ impl Slots {
         })
     }
 
-    /// Looks at `kind` of this slot no later than a little after `at`.
+    /// Schedules a check of this slot's `kind` deadline for shortly after `at`, at the latest.
     ///
-    /// An entry that is already there is never later than a new one would be, as all time-outs of a kind are equal. Times
-    /// are rounded up to a 64th of the time-out, so that many idle connections wake the core about once a second.
+    /// An existing entry is never later than a new one, because all timeouts of a kind are equal.
+    /// Times are rounded up to a 64th of the timeout, so that many idle connections wake the core
+    /// about once a second.
     pub(crate) fn schedule(&mut self, slot: u32, kind: Deadline, at: Instant, timeout: Duration) {
         let place = &mut self.slots[slot as usize];
         if place.scheduled & kind.bit() != 0 {
@@ -150,7 +153,7 @@ impl Slots {
         self.deadlines[kind as usize].push(Reverse((rounded, slot)));
     }
 
-    /// Takes out the next entry that has passed.
+    /// Removes the next expired entry.
     pub(crate) fn next_due(&mut self, now: Instant) -> Option<(Option<Key>, Deadline)> {
         let has_passed = |kind: &Deadline| self.first(*kind).is_some_and(|at| at <= now);
         let kind = Deadline::ALL.into_iter().find(has_passed)?;
@@ -158,7 +161,8 @@ impl Slots {
         Some((key, kind))
     }
 
-    /// Takes out the first entry of a kind, whether it has passed or not, with the connection that is there.
+    /// Removes the earliest entry of a kind, expired or not, and returns it with the slot's current
+    /// connection.
     pub(crate) fn take_first(&mut self, kind: Deadline) -> Option<(Instant, Option<Key>)> {
         let Reverse((at, slot)) = self.deadlines[kind as usize].pop()?;
         let place = &mut self.slots[slot as usize];
@@ -170,7 +174,7 @@ impl Slots {
         Some((at, key))
     }
 
-    /// When the next entry passes.
+    /// When the next entry expires.
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
         let firsts = Deadline::ALL
             .into_iter()

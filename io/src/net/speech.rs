@@ -1,7 +1,8 @@
-//! TLS between what the kernel brings and frames. Whether a client speaks it is known with its first byte.
+//! The TLS layer between received bytes and frames. A client's first byte shows whether it uses
+//! TLS.
 //!
-//! Agreeing on keys takes a core longer than anything else that one client can ask, so only a few do so in a turn: a storm of newcomers waits
-//! for its turn, and nobody's pushes wait for the storm.
+//! A handshake is the most expensive thing that one client can request, so only a few run per turn.
+//! A burst of new clients queues up and does not delay pushes.
 
 use std::collections::VecDeque;
 
@@ -12,19 +13,19 @@ use super::{Deadline, EndedBy, Framing, Key, Net, Phase, Reason, Service};
 use crate::seldom::Seldom;
 use crate::tls::{self, Conversation, Fault, Room};
 
-/// How a client speaks.
+/// Whether a connection uses TLS.
 #[derive(Debug)]
 pub(crate) enum Speech {
-    /// It has not said anything yet.
+    /// The client has not sent anything yet.
     Unheard,
-    /// In the clear.
+    /// Plaintext.
     Plain,
-    /// With TLS.
+    /// TLS.
     Tls(Box<Conversation>),
 }
 
 impl Speech {
-    /// Whether anything can be said to it.
+    /// Whether application data can be sent.
     pub(crate) fn is_open(&self) -> bool {
         match self {
             Self::Unheard => false,
@@ -33,17 +34,17 @@ impl Speech {
         }
     }
 
-    /// Whether TLS itself has something to say to it.
+    /// Whether TLS control records are waiting to be sent.
     pub(crate) fn owes(&self) -> bool {
         matches!(self, Self::Tls(conversation) if conversation.owes())
     }
 
-    /// Whether something was begun of which no frame can be told yet.
+    /// Whether a TLS handshake or record is incomplete.
     pub(crate) fn has_begun(&self) -> bool {
         matches!(self, Self::Tls(conversation) if conversation.has_begun())
     }
 
-    /// Memory for that.
+    /// The memory held by incomplete TLS records.
     pub(crate) fn begun_bytes(&self) -> usize {
         match self {
             Self::Tls(conversation) => conversation.begun_bytes(),
@@ -51,7 +52,7 @@ impl Speech {
         }
     }
 
-    /// The client is to be told that nothing follows, where there is a word for that.
+    /// Schedules a `close_notify`, if the connection uses TLS.
     pub(crate) fn end(&mut self) {
         if let Self::Tls(conversation) = self {
             conversation.end();
@@ -59,10 +60,10 @@ impl Speech {
     }
 }
 
-/// What a core needs for those that speak TLS.
+/// A core's shared state for TLS connections.
 pub(super) struct Tls {
     pub(super) room: Room,
-    /// Those whose words wait for a turn in which fewer agree on keys. Each connection is there once.
+    /// Connections whose handshake waits for a later turn. Each connection is listed once.
     waiting: VecDeque<Key>,
     greeted: usize,
     complaints: Seldom,
@@ -86,7 +87,7 @@ impl Tls {
 }
 
 impl<F: Framing> Net<F> {
-    /// Begins a turn with those that had to wait to agree on keys. False if there were none.
+    /// Starts a turn with the deferred handshakes. Returns false if there were none.
     pub(super) fn greet_waiting<S: Service<F>>(&mut self, service: &mut S) -> bool {
         self.tls.greeted = 0;
         let had_some = self.tls.has_waiting();
@@ -98,7 +99,7 @@ impl<F: Framing> Net<F> {
                 continue;
             };
             connection.stops.in_line = false;
-            // What we did not take was not late.
+            // The wait was not the client's fault, so restart its timers.
             connection.hear_anew(now);
             if connection.phase == Phase::Open {
                 self.tls.greeted += 1;
@@ -109,7 +110,7 @@ impl<F: Framing> Net<F> {
         had_some
     }
 
-    /// Learns from its first byte how a client speaks. False if it may not speak so, and goes.
+    /// Detects TLS from the first byte. Returns false if the connection was refused.
     pub(super) fn meet(&mut self, key: Key, first: u8) -> bool {
         let Some(connection) = self.slots.find(key) else {
             return false;
@@ -139,7 +140,8 @@ impl<F: Framing> Net<F> {
         true
     }
 
-    /// Keeps what came of a client that is to agree on keys, if enough others do so in this turn.
+    /// Buffers handshake input for a later turn if this turn's handshake budget is spent. Returns
+    /// whether it did.
     pub(super) fn put_off(&mut self, key: Key, chunk: &Chunk) -> bool {
         let Some(connection) = self.slots.find(key) else {
             return false;
@@ -166,7 +168,7 @@ impl<F: Framing> Net<F> {
         true
     }
 
-    /// Does what TLS wants after something came.
+    /// Acts on the TLS state after input: schedules output, or closes the connection.
     pub(super) fn after_records(&mut self, key: Key, outcome: Result<(), Fault>) {
         let Some(connection) = self.slots.find(key) else {
             return;

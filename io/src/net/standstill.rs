@@ -1,16 +1,16 @@
-//! A core that stood still judges nobody by that time: it accepts and hears everything that queued up, and takes ends of connections after
-//! that; silence counts anew.
+//! Recovery after a core has stalled. It restarts all timers, and accepts and reads everything that
+//! queued up before it handles closed connections.
 //!
-//! A client that gave up waiting has closed one connection and opened another. Taken in the order in which the kernel tells them, its
-//! publishers would leave and come back. As a core may stand still at any instruction, each end is taken in the turn after the one that
-//! heard of it, when the clock has told whether it did.
+//! A client that gave up during the stall has closed one connection and opened another. In the
+//! kernel's order, its publishers would disappear and return. A stall can begin at any instruction,
+//! so every close is deferred to the next turn, when the clock shows whether there was one.
 
 use rollcall_core::limits;
 use rollcall_core::machine::{Instant, Now};
 
 use super::{EndedBy, Framing, Key, Net, Phase};
 
-/// Ends of open connections, by their peers or the kernel, that were heard of and not taken.
+/// Closes of open connections that the kernel has reported and that are not handled yet.
 #[derive(Debug, Default)]
 pub(super) struct UntakenEnds {
     /// One entry per connection, and whether it is broken.
@@ -18,7 +18,7 @@ pub(super) struct UntakenEnds {
     catching_up: Option<CatchingUp>,
 }
 
-/// Since the core stood still, until it has heard what queued up meanwhile.
+/// The period after a stall in which queued input is read.
 #[derive(Debug)]
 struct CatchingUp {
     began: Instant,
@@ -34,26 +34,26 @@ impl CatchingUp {
 }
 
 impl UntakenEnds {
-    /// Somebody was accepted: others may wait behind.
+    /// Extends the catch-up period, because more connections may be waiting to be accepted.
     pub(super) fn note_accepted(&mut self, now: Instant) {
         if let Some(catching_up) = &mut self.catching_up {
             catching_up.accepted_at = now;
         }
     }
 
-    /// When what waits for everything else to be heard is taken.
+    /// When the catch-up period ends and the deferred closes are handled.
     pub(super) fn caught_up_at(&self) -> Option<Instant> {
         self.catching_up.as_ref().map(CatchingUp::over_at)
     }
 
-    /// Whether the next turn takes some.
+    /// Whether the next turn handles deferred closes.
     pub(super) fn is_due(&self) -> bool {
         self.catching_up.is_none() && !self.ends.is_empty()
     }
 }
 
 impl<F: Framing> Net<F> {
-    /// This core stood still until `now`.
+    /// Reports that this core was stalled until `now`.
     pub fn stood_still(&mut self, now: Now) {
         self.now = now.monotonic;
         self.slots.hear_anew(self.now);
@@ -63,7 +63,8 @@ impl<F: Framing> Net<F> {
         });
     }
 
-    /// Notes the end of an open connection for the next turn, or until this core has caught up. False if its end is decided.
+    /// Defers the close of an open connection to the next turn, or to the end of the catch-up
+    /// period. Returns false if it is already closing.
     pub(super) fn put_off_end(&mut self, key: Key, is_broken: bool) -> bool {
         let open = self.slots.find(key);
         let Some(connection) = open.filter(|connection| connection.phase == Phase::Open) else {
@@ -75,7 +76,7 @@ impl<F: Framing> Net<F> {
         true
     }
 
-    /// Takes the ends that an earlier turn heard of, or all since a standstill. False if none was.
+    /// Handles the deferred closes that are due. Returns false if there were none.
     pub(super) fn take_ends(&mut self) -> bool {
         match self.untaken.caught_up_at() {
             Some(at) if at > self.now => false,
@@ -84,7 +85,8 @@ impl<F: Framing> Net<F> {
         }
     }
 
-    /// Ends catching up. What was held by those who left meanwhile keeps the grace of connections that we ended.
+    /// Ends the catch-up period. Clients that left meanwhile get the same grace period as those
+    /// that this node disconnected.
     pub(super) fn take_unheard_ends(&mut self) -> bool {
         self.untaken.catching_up.take().is_some() && self.take_all_ends(EndedBy::PeerUnheard)
     }

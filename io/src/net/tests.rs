@@ -1,4 +1,5 @@
-//! The table of connections over a kernel that says what a test wants: what real sockets do seldom or never.
+//! Tests of the connection table on a scripted transport, for events that real sockets rarely or
+//! never produce.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -20,15 +21,15 @@ use super::{
     Settings, Whose,
 };
 
-/// What the kernel was asked for and has to say.
+/// The state of the scripted kernel.
 #[derive(Default)]
 struct Kernel {
     events: VecDeque<Event>,
-    /// Connections that it refuses to watch.
+    /// How many of the next sockets it refuses to register.
     unwatched: usize,
-    /// Whether it ends what is under way.
+    /// Whether it completes releases.
     releases: bool,
-    /// What it was given to send and has not taken yet.
+    /// The sends that it has not completed yet.
     flights: Vec<(Key, Box<Flight>)>,
 }
 
@@ -87,7 +88,7 @@ impl Framing for Bytewise {
     }
 }
 
-/// Remembers who came and went.
+/// Records opened and closed connections.
 #[derive(Default)]
 struct Heard {
     opened: Vec<ConnectId>,
@@ -109,7 +110,7 @@ impl Service<Bytewise> for Heard {
     }
 }
 
-/// A table, its kernel and its owner.
+/// A table with its scripted kernel and its service.
 struct Table {
     net: Net<Bytewise>,
     kernel: Rc<RefCell<Kernel>>,
@@ -160,7 +161,7 @@ impl Table {
         self.happens(Event::Accepted(accepted.into()));
     }
 
-    /// Takes a turn so much later, and one more for what that one has put off.
+    /// Advances the time and runs a turn, plus one more for the work that the first deferred.
     fn turn(&mut self, later: Duration) {
         self.now.monotonic = self.now.monotonic + later;
         for _ in 0..2 {
@@ -169,14 +170,14 @@ impl Table {
         }
     }
 
-    /// Queues so many bytes for the connection that came as this one.
+    /// Queues `bytes` bytes for the connection with this index.
     fn owes(&mut self, number: usize, bytes: usize) {
         let out = self.net.out(self.heard.opened[number]);
         let out = out.expect("an open connection");
         out.bytes().resize(bytes, 0);
     }
 
-    /// The kernel takes all that it was given. Gives how much that was for each connection, as they came.
+    /// Completes all pending sends. Returns the bytes sent per connection, in order of opening.
     fn takes_all(&mut self) -> Vec<usize> {
         let mut taken = vec![0; self.heard.opened.len()];
         let flights = std::mem::take(&mut self.kernel.borrow_mut().flights);

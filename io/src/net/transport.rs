@@ -1,7 +1,8 @@
-//! The seam between the table of connections and the kernel: what is asked of it, and what it reports.
+//! The interface between the connection table and the kernel.
 //!
-//! Two implementations stand behind it: `ring` (one private io_uring per core) and `plain` (readiness), which serves kernels that lack what
-//! the ring needs. A send owns its bytes while it is in flight, so that neither side can touch what the kernel reads.
+//! It has two implementations: `ring`, with one private io_uring per core, and `plain`, with epoll,
+//! for kernels that lack the ring's features. A send owns its bytes while in flight, so nothing can
+//! modify what the kernel reads.
 
 use std::io;
 use std::net::Shutdown;
@@ -11,83 +12,87 @@ use rollcall_core::machine::Instant;
 
 use super::outgoing::Flight;
 
-/// The place of a connection in its core's table and how often that place was used before.
+/// Identifies a connection in its core's table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Key {
-    /// The place.
+    /// The index in the table.
     pub(crate) slot: u32,
-    /// How often it was used.
+    /// How often the slot was used before.
     pub(crate) generation: u32,
 }
 
-/// What the kernel has done.
+/// An I/O result from the kernel.
 #[derive(Debug)]
 pub(crate) enum Event {
-    /// A connection came in.
+    /// A connection was accepted.
     Accepted(OwnedFd),
-    /// Accepting stopped for want of a resource; it goes on when it is asked for again.
+    /// Accepting stopped for lack of a resource, until it is enabled again.
     AcceptStopped(io::Error),
-    /// Bytes came. The chunk must be given back.
+    /// Bytes arrived. The chunk must be returned.
     Received(Key, Chunk),
-    /// Nothing more comes: `None` for the peer's orderly end.
+    /// The input has ended, with an error or with `None` for a normal close.
     ReceiveEnded(Key, Option<io::Error>),
-    /// The kernel took so many bytes of a send, or ended it.
+    /// A send completed, with the bytes written or an error.
     Sent(Key, Box<Flight>, io::Result<usize>),
-    /// The socket is closed and nothing of it is under way.
+    /// The socket is closed and has no operation in flight.
     Released(Key),
-    /// The kernel has dropped some of what it had to tell, nobody knows of which connections.
+    /// The kernel dropped completions of unknown connections.
     Lost,
 }
 
-/// A received piece that lies in the transport's memory.
+/// Received bytes in the transport's memory.
 #[derive(Debug)]
 pub(crate) struct Chunk {
-    /// Which buffer.
+    /// The buffer's index.
     pub(crate) buffer: u16,
-    /// How much of it.
+    /// The number of bytes received.
     pub(crate) len: usize,
 }
 
-/// What a core needs from the kernel for its connections. Everything asked for starts with [`Transport::submit`].
+/// The socket operations of a core. Requested operations start with [`Transport::submit`].
 pub(crate) trait Transport {
-    /// Takes up what the kernel has done. Returns at once.
+    /// Collects I/O results without blocking.
     fn poll(&mut self);
-    /// The next thing that was taken up.
+    /// The next collected event.
     fn next_event(&mut self) -> Option<Event>;
     /// The bytes of a chunk.
     fn bytes(&self, chunk: &Chunk) -> &[u8];
     /// Returns a chunk's memory.
     fn give_back(&mut self, chunk: Chunk);
 
-    /// Accepts from the listeners, or stops that.
+    /// Starts or stops accepting.
     fn accept(&mut self, on: bool);
     /// Closes the listeners.
     fn close_listeners(&mut self);
-    /// Takes over the socket of a new connection, or closes it and says why. Nothing is received yet.
+    /// Takes over the socket of a new connection, or closes it and returns the error. Does not
+    /// start receiving.
     fn adopt(&mut self, key: Key, socket: OwnedFd) -> io::Result<()>;
-    /// Receives from a connection, or stops that; what is already on its way may still come.
+    /// Starts or stops receiving. Data already in flight may still arrive.
     fn receive(&mut self, key: Key, on: bool);
-    /// Sends the next parts of a flight. One per connection at a time.
+    /// Sends the next parts of a batch. One send per connection at a time.
     fn send(&mut self, key: Key, flight: Box<Flight>);
     /// Shuts a connection in one or both directions.
     fn shutdown(&mut self, key: Key, how: Shutdown);
-    /// Makes the end of a connection a reset.
+    /// Makes closing the connection send a reset.
     fn reset_on_close(&mut self, key: Key);
-    /// Ends everything under way and closes the socket; `Released` is its last event.
+    /// Cancels all operations and closes the socket. `Released` is its last event.
     fn release(&mut self, key: Key);
 
-    /// Frees a connection whose release takes too long; whatever the kernel may still touch is leaked. `Released` is its last event.
+    /// Frees a connection whose release takes too long, and leaks memory that the kernel may still
+    /// access. `Released` is its last event.
     fn abandon(&mut self, key: Key);
 
-    /// Starts what was asked for.
+    /// Starts the requested operations.
     fn submit(&mut self);
-    /// Makes anything that happens from here on ring the core's bell, at `deadline` at the latest. False if something already happened.
+    /// Makes the next event wake the core, at the latest at `deadline`. Returns false if one is
+    /// already waiting.
     fn prepare_sleep(&mut self, now: Instant, deadline: Option<Instant>) -> bool;
-    /// What went wrong or was dropped so far.
+    /// The error counters.
     fn trouble(&self) -> Trouble;
 }
 
-/// Whether this host lacks something, be it descriptors or memory, and the peer has no part in it.
+/// Whether the error means that this host lacks descriptors or memory, which is not the peer's
+/// fault.
 pub(crate) fn lacks_resource(error: &io::Error) -> bool {
     matches!(
         error.raw_os_error(),
@@ -95,7 +100,7 @@ pub(crate) fn lacks_resource(error: &io::Error) -> bool {
     )
 }
 
-/// Counts of what should be rare.
+/// Counters of events that should be rare.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Trouble {
     /// Completions of connections that were gone.
@@ -104,9 +109,9 @@ pub struct Trouble {
     pub no_buffers: u64,
     /// Times the completion queue overflowed.
     pub completion_overflows: u64,
-    /// Completions that the kernel has dropped for want of memory.
+    /// Completions that the kernel dropped for lack of memory.
     pub lost_completions: u64,
-    /// Connections that were freed although the kernel did not end what was under way.
+    /// Connections that were freed with operations still in the kernel.
     pub abandoned: u64,
     /// Calls into the ring that failed and were repeated.
     pub failed_submits: u64,

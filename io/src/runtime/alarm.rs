@@ -1,6 +1,7 @@
 //! Wakes a sleeping core when one of its epoll instances has events.
 //!
-//! A core sleeps on its bell alone, so the readiness of the plain transport and of the DNS sockets has to ring that bell.
+//! A core sleeps only on its eventfd, so readiness of the plain transport and of the DNS sockets
+//! must signal that eventfd.
 
 use std::fs::File;
 use std::io;
@@ -16,7 +17,7 @@ use super::{Runtime, counter};
 use crate::sys::{self, Epoll};
 use crate::wake_handle::Ringer;
 
-/// Rings the bell once per [`Alarm::arm`].
+/// Wakes the core once per [`Alarm::arm`].
 pub(crate) struct Alarm {
     watcher: Watcher,
     is_armed: bool,
@@ -77,12 +78,13 @@ impl Alarm {
         self.is_armed &= !has_fired;
     }
 
-    /// Whether the next event will ring the bell. While it is true, no event has been seen.
+    /// Whether the next event will wake the core. While it is true, no event has been seen.
     pub(crate) fn is_armed(&self) -> bool {
         self.is_armed
     }
 
-    /// Makes events ring the bell, also those that are already there. If it returns false, the caller must poll instead of sleeping.
+    /// Makes events wake the core, including pending ones. If it returns false, the caller must
+    /// poll instead of sleeping.
     pub(crate) fn arm(&mut self) -> bool {
         self.acknowledge();
         self.is_armed = self.is_armed

@@ -1,4 +1,4 @@
-//! TLS as those speak it who ask a node: commands, and other data centers.
+//! Client-side TLS for connections to a node, from commands and from other data centers.
 
 use std::io;
 use std::net::TcpStream;
@@ -11,20 +11,21 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use super::{Unusable, certificates, provider, unusable};
 
-/// By what a command knows nodes, and what it shows them.
+/// How a client verifies nodes, and the certificate that it presents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Trust {
-    /// File with the authorities that sign for nodes, as PEM.
+    /// A PEM file with the certificate authorities for nodes.
     pub authority: PathBuf,
-    /// Files with the certificate of whoever asks and its key, as PEM.
+    /// PEM files with the client's certificate and its private key.
     pub shown: Option<(PathBuf, PathBuf)>,
 }
 
-/// A connection to a node that is the one it should be.
+/// A blocking TLS connection to a node.
 pub type Sealed = StreamOwned<ClientConnection, TcpStream>;
 
 impl Trust {
-    /// Speaks TLS over a connection to `host`, a name or an address. Whether that is who answers shows with the first bytes.
+    /// Wraps a connection to `host`, a name or an address, in TLS. The server is verified on the
+    /// first read or write.
     pub fn speak(&self, host: &str, stream: TcpStream) -> io::Result<Sealed> {
         Ok(StreamOwned::new(self.connection(host)?, stream))
     }

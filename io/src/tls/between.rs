@@ -1,6 +1,7 @@
-//! TLS between nodes: each shows its certificate to the other, and both are signed by the authority of nodes.
+//! Mutual TLS between nodes. Both certificates must be signed by the authority for nodes.
 //!
-//! Which node it is that has shown one is asked when it has said its name: who dials knows an address, and addresses prove nothing.
+//! A certificate's name is checked only after the peer has stated its identity, because the dialer
+//! knows just an address, which proves nothing.
 
 use std::fmt;
 use std::path::Path;
@@ -17,26 +18,26 @@ use x509_parser::extensions::GeneralName;
 
 use super::{Credentials, Unusable, authorities, provider, unusable, verifier};
 
-/// What stands for the name that is not asked for yet.
+/// A placeholder server name. The real name is checked after the link handshake.
 const NOBODY: &str = "node";
 
-/// What links between nodes demand.
+/// The TLS settings of peer links.
 #[derive(Clone, Debug)]
 pub struct LinkTls {
-    /// What this node shows to others, and by what it knows them.
+    /// This node's certificate, and how peers are verified.
     pub credentials: Arc<Credentials>,
-    /// Whether nobody is taken for a node who speaks in the clear.
+    /// Whether plaintext peers are refused.
     pub is_required: bool,
 }
 
 impl LinkTls {
-    /// A conversation with a node that we have dialled.
+    /// Creates the session for an outbound link.
     pub(crate) fn dial(&self) -> Result<Connection, rustls::Error> {
         let name = ServerName::try_from(NOBODY).expect("a name");
         ClientConnection::new(self.configs()?.dialling, name).map(Connection::from)
     }
 
-    /// A conversation with one that has dialled us.
+    /// Creates the session for an inbound link.
     pub(crate) fn answer(&self) -> Result<Connection, rustls::Error> {
         ServerConnection::new(self.configs()?.answering).map(Connection::from)
     }
@@ -48,7 +49,7 @@ impl LinkTls {
     }
 }
 
-/// A node speaks to others as the one who dials, and as the one who is dialled.
+/// A node's configurations for dialing and for accepting.
 #[derive(Clone, Debug)]
 pub(super) struct BothSides {
     dialling: Arc<ClientConfig>,
@@ -76,7 +77,8 @@ impl BothSides {
             .with_custom_certificate_verifier(Arc::new(AnyNode(signed)))
             .with_client_auth_cert(chain.to_vec(), key.clone_key())
             .map_err(|error| unusable(authority, error))?;
-        // Links are few and long: each shows its certificates, and nothing follows the greeting that nobody has said.
+        // Links are few and long-lived, so disable resumption: each presents its certificates, and
+        // no ticket follows the handshake.
         dialling.resumption = Resumption::disabled();
         let answering = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(&[&version::TLS13])
@@ -92,7 +94,7 @@ impl BothSides {
     }
 }
 
-/// Takes a certificate that the authority of nodes has signed, whatever its name.
+/// Accepts any certificate signed by the authority for nodes, whatever its name.
 #[derive(Debug)]
 struct AnyNode(Arc<WebPkiServerVerifier>);
 
@@ -106,7 +108,7 @@ impl ServerCertVerifier for AnyNode {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let Self(signed) = self;
-        // The name is looked at last, so whoever fails by it has passed all else.
+        // The name is checked last, so a name error means that all other checks passed.
         match signed.verify_server_cert(certificate, between, name, ocsp, now) {
             Err(rustls::Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
@@ -140,12 +142,12 @@ impl ServerCertVerifier for AnyNode {
     }
 }
 
-/// The names that a certificate is for.
+/// The DNS names of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Names(Vec<Box<str>>);
 
 impl Names {
-    /// Those of the certificate that the other side has shown.
+    /// The names in the peer's certificate.
     pub(crate) fn of(tls: &Connection) -> Self {
         let first = tls.peer_certificates().and_then(<[_]>::first);
         let parsed = first.and_then(|first| x509_parser::parse_x509_certificate(first).ok());
@@ -163,7 +165,7 @@ impl Names {
         Self(names.collect())
     }
 
-    /// Whether that node of that cluster is among them, or all of that cluster are.
+    /// Whether the names include `node.cluster` or `*.cluster`.
     pub(crate) fn have(&self, node: &str, cluster: &str) -> bool {
         self.0.iter().any(|name| {
             let ending = name.len().checked_sub(cluster.len());

@@ -1,4 +1,4 @@
-//! TLS with one client, without a socket: records in, what the client said out, and the other way round.
+//! The server side of one TLS session, without I/O. It converts between records and plaintext.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,11 +9,11 @@ use rustls::unbuffered::{ConnectionState, EncodeError, EncryptError, UnbufferedS
 
 use super::Shown;
 
-/// What a record has beside its text, at most, and how long its text may be.
+/// The maximum overhead of a record. The constant below is its maximum plaintext length.
 const RECORD_EXTRA_BYTES: usize = 64;
 const RECORD_TEXT_BYTES: usize = 16 << 10;
 
-/// Where records are opened: one for all conversations of a core, so that one which is idle holds no buffer.
+/// Decryption buffers shared by all sessions of a core, so that an idle session holds none.
 #[derive(Default)]
 pub(crate) struct Room {
     records: Vec<u8>,
@@ -21,45 +21,45 @@ pub(crate) struct Room {
 }
 
 impl Room {
-    /// What the client said with the records that came last.
+    /// The plaintext of the records received last.
     pub(crate) fn heard(&self) -> &[u8] {
         &self.heard
     }
 }
 
-/// Why a conversation cannot go on.
+/// A fatal error of a TLS session.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Fault(rustls::Error);
 
-/// What was said between a client and us.
+/// The TLS session with one client.
 pub(crate) struct Conversation {
     tls: UnbufferedServerConnection,
-    /// Came of a record that is not whole.
+    /// The received part of an incomplete record.
     begun: Vec<u8>,
-    /// Words of TLS itself, which go out before anything else.
+    /// TLS control records, which are sent before any data.
     own: Vec<u8>,
     phase: Phase,
-    /// The client has said that nothing follows.
+    /// Whether the client has sent `close_notify`.
     is_over: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// Neither side knows the other yet.
+    /// The handshake is in progress.
     Greeting,
-    /// Both may say what they want.
+    /// Application data may flow.
     Open,
-    /// The client is to be told that we say no more.
+    /// `close_notify` is due.
     Ending,
-    /// It was.
+    /// `close_notify` was sent.
     Ended,
-    /// It cannot go on.
+    /// The session has failed.
     Broken,
 }
 
 impl Conversation {
-    /// One that a client has begun; nothing if there is no memory for it.
+    /// Creates the session for a new client. `None` if there is no memory for it.
     pub(super) fn new(config: Arc<ServerConfig>) -> Option<Self> {
         Some(Self {
             tls: UnbufferedServerConnection::new(config).ok()?,
@@ -70,47 +70,48 @@ impl Conversation {
         })
     }
 
-    /// Whether both sides know each other, so that something can be said.
+    /// Whether application data can be sent.
     pub(crate) fn is_open(&self) -> bool {
         matches!(self.phase, Phase::Open | Phase::Ending)
     }
 
-    /// Whether keys are being agreed on, which takes a core longer than anything else that one client can ask.
+    /// Whether the handshake is in progress. It is the most expensive thing that one client can
+    /// request.
     pub(crate) fn is_greeting(&self) -> bool {
         self.phase == Phase::Greeting
     }
 
-    /// Whether the client has said that nothing follows. Its connection may stay open for long after that.
+    /// Whether the client has sent `close_notify`. Its socket may stay open long after that.
     pub(crate) fn is_over(&self) -> bool {
         self.is_over
     }
 
-    /// Whose certificate the client has shown, if it has.
+    /// The client's certificate, if it presented one.
     pub(crate) fn shown(&self) -> Option<Shown> {
         Shown::of(self.tls.peer_certificates())
     }
 
-    /// Whether TLS itself has something to say.
+    /// Whether control records are waiting to be sent.
     pub(crate) fn owes(&self) -> bool {
         !self.own.is_empty() || self.phase == Phase::Ending
     }
 
-    /// Whether more must come before anything makes sense.
+    /// Whether the handshake or a record is incomplete.
     pub(crate) fn has_begun(&self) -> bool {
         self.is_greeting() || !self.begun.is_empty()
     }
 
-    /// Memory that it holds for what has come.
+    /// The memory held by buffered input.
     pub(crate) fn begun_bytes(&self) -> usize {
         self.begun.capacity()
     }
 
-    /// Takes what came for later.
+    /// Buffers input without processing it.
     pub(crate) fn keep(&mut self, came: &[u8]) {
         self.begun.extend_from_slice(came);
     }
 
-    /// Takes what came. What the client said with it is in `room`, also if it ends in a fault.
+    /// Processes input. The plaintext is left in the shared buffers, even on an error.
     pub(crate) fn hear(&mut self, came: &[u8], room: &mut Room) -> Result<(), Fault> {
         let Room { records, heard } = room;
         heard.clear();
@@ -157,8 +158,8 @@ impl Conversation {
         outcome
     }
 
-    /// Has the client told why we go, as far as TLS has a word for it. What came behind the fault is not looked at: `rest` is only there because
-    /// a word is fetched with it.
+    /// Queues the alert for a failure, if there is one. Input after the failure is ignored; `rest`
+    /// is passed only because rustls needs it to return the alert.
     fn give_up(&mut self, rest: &mut [u8]) {
         self.phase = Phase::Broken;
         while self.tls.wants_write() {
@@ -173,27 +174,27 @@ impl Conversation {
         }
     }
 
-    /// Appends the words of TLS itself. They belong before whatever is said from here on.
+    /// Appends the pending control records, which must precede later data.
     pub(crate) fn say_own(&mut self, out: &mut Vec<u8>) {
         out.append(&mut self.own);
         self.own = Vec::new();
     }
 
-    /// Appends records with this text. Only an open conversation has any.
+    /// Appends `text` as encrypted records. The session must be open.
     pub(crate) fn say(&mut self, text: &[u8], out: &mut Vec<u8>) {
         let records = text.len() / RECORD_TEXT_BYTES + 1;
         let room = text.len() + records * RECORD_EXTRA_BYTES;
         self.write(room, out, |words, into| words.encrypt(text, into));
     }
 
-    /// The client is to be told that nothing follows.
+    /// Schedules `close_notify`.
     pub(crate) fn end(&mut self) {
         if self.phase == Phase::Open {
             self.phase = Phase::Ending;
         }
     }
 
-    /// Appends the word that nothing follows, if it is due.
+    /// Appends `close_notify` if it is due.
     pub(crate) fn say_end(&mut self, out: &mut Vec<u8>) {
         if self.phase == Phase::Ending {
             self.phase = Phase::Ended;
@@ -209,7 +210,8 @@ impl Conversation {
         mut write: impl FnMut(&mut Words<'_>, &mut [u8]) -> Result<usize, EncryptError>,
     ) {
         while self.phase != Phase::Broken {
-            // What was begun is looked at again and stays: nothing of it is whole.
+            // rustls examines the buffered input again but leaves it, because it holds no complete
+            // record.
             match self.tls.process_tls_records(&mut self.begun).state {
                 Ok(ConnectionState::WriteTraffic(mut words)) => {
                     let written = append(out, room, |into| {
@@ -233,11 +235,11 @@ impl Conversation {
 
 type Words<'a> = rustls::unbuffered::WriteTraffic<'a, rustls::server::ServerConnectionData>;
 
-/// Why nothing was written.
+/// Why a record was not written.
 enum Lacking {
-    /// It takes so many bytes.
+    /// The buffer must have this many bytes.
     Room(usize),
-    /// The keys have said as much as they may.
+    /// The keys are exhausted.
     Keys,
 }
 
@@ -259,7 +261,8 @@ impl From<EncryptError> for Lacking {
     }
 }
 
-/// Appends what `write` puts into a slice of `room` bytes, or of as many as it asks for. False if it writes nothing.
+/// Appends what `write` produces, growing the buffer if it asks for more. Returns false if it
+/// fails.
 fn append(
     out: &mut Vec<u8>,
     mut room: usize,
@@ -305,7 +308,7 @@ mod tests {
 
     use super::*;
 
-    /// A server's and a client's side of one authority.
+    /// Matching server and client configurations.
     fn sides(version: &'static SupportedProtocolVersion) -> (Arc<ServerConfig>, Arc<ClientConfig>) {
         let signed = rcgen::generate_simple_self_signed(["localhost".to_owned()]);
         let rcgen::CertifiedKey { cert, signing_key } = signed.expect("a certificate");
@@ -326,7 +329,8 @@ mod tests {
         (Arc::new(server.expect("a pair")), Arc::new(client))
     }
 
-    /// A client says "text" to a server; `change` has its words first. Gives what the server hears.
+    /// A client sends "text" to a server, with `change` applied to its records first. Returns the
+    /// plaintext that the server receives.
     fn converse(
         (server, client): &(Arc<ServerConfig>, Arc<ClientConfig>),
         mut change: impl FnMut(&mut Vec<u8>),
@@ -342,7 +346,7 @@ mod tests {
                 client.write_tls(&mut said).expect("room");
             }
             change(&mut said);
-            // In pieces, as a network has them.
+            // In pieces, as a network delivers them.
             for piece in said.chunks(said.len() / 3 + 1) {
                 let outcome = server.hear(piece, &mut room);
                 heard.extend_from_slice(room.heard());
@@ -385,7 +389,8 @@ mod tests {
                 assert!(b"text".starts_with(&heard), "seed {seed} of {version:?}");
                 refused += usize::from(heard.is_empty());
             }
-            // The rest changed only what is no part of the proof: the version that stands before the first word.
+            // The other runs changed only unauthenticated bytes, such as the version in the first
+            // record's header.
             assert!(refused > 1_000, "{refused} of 2000");
         }
     }

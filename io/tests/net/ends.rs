@@ -1,4 +1,5 @@
-//! How connections end: who ended them is told, what was queued is written, and nothing reaches whoever comes next.
+//! Tests of closing: the cause is reported, queued output is written, and nothing reaches the
+//! slot's next connection.
 
 use std::collections::HashMap;
 use std::io::{Read, Write};
@@ -16,13 +17,13 @@ over_both_transports!(
     a_paused_connection_is_not_late_with_its_frame,
     a_bad_frame_is_answered_before_the_end,
     the_last_answer_is_written_before_the_end,
-    a_reset_of_the_peer_is_told_as_its_end,
+    a_reset_is_reported_as_a_close_by_the_peer,
     the_next_user_of_a_slot_gets_nothing_of_the_one_before,
-    the_end_of_one_user_of_a_slot_is_told_before_the_next,
+    a_close_is_reported_before_its_slot_is_reused,
     an_operator_ends_one_connection_and_no_other,
     no_descriptor_is_left_behind,
     a_stopped_listener_refuses_and_keeps_its_connections,
-    who_goes_on_sending_after_the_end_is_reset,
+    a_client_that_keeps_sending_after_the_close_is_reset,
     many_bytes_and_the_end_behind_them_cost_no_turns_when_they_are_read,
 );
 
@@ -131,7 +132,7 @@ fn the_last_answer_is_written_before_the_end(kind: TransportKind) {
     assert_eq!(server.closed().1, reason);
 }
 
-fn a_reset_of_the_peer_is_told_as_its_end(kind: TransportKind) {
+fn a_reset_is_reported_as_a_close_by_the_peer(kind: TransportKind) {
     let server = Server::start(kind, 1, &Reply::Echo, &Settings::default());
     let client = server.connect();
     let id = server.opened();
@@ -174,7 +175,7 @@ fn the_next_user_of_a_slot_gets_nothing_of_the_one_before(kind: TransportKind) {
     assert_eq!(second_client.read(&mut [0; 8]).expect("an orderly end"), 0);
 }
 
-fn the_end_of_one_user_of_a_slot_is_told_before_the_next(kind: TransportKind) {
+fn a_close_is_reported_before_its_slot_is_reused(kind: TransportKind) {
     let server = Server::start(kind, 1, &Reply::Nothing, &Settings::default());
     let address = server.address;
     let mut client = server.connect();
@@ -264,13 +265,13 @@ fn a_stopped_listener_refuses_and_keeps_its_connections(kind: TransportKind) {
     assert_eq!(receive(&mut kept, 6), frame(b"me"));
 }
 
-/// After such an end a kernel may go on saying that there is work when there is none.
+/// After such a close, a kernel may keep reporting work when there is none.
 fn many_bytes_and_the_end_behind_them_cost_no_turns_when_they_are_read(kind: TransportKind) {
     let server = Server::start(kind, 1, &Reply::Echo, &Settings::default());
     for begins in [&frame(&[0; 8 << 20])[..], &[0xff; 8 << 20]] {
         let mut client = server.connect();
         let id = server.opened();
-        // What is no frame may be reset before all of it is sent.
+        // Invalid input may be reset before all of it is sent.
         let _ = client.write_all(&begins[..7 << 20]);
         let _ = client.shutdown(Shutdown::Write);
         assert_eq!(server.closed().0, id);
@@ -284,7 +285,7 @@ fn many_bytes_and_the_end_behind_them_cost_no_turns_when_they_are_read(kind: Tra
     }
 }
 
-fn who_goes_on_sending_after_the_end_is_reset(kind: TransportKind) {
+fn a_client_that_keeps_sending_after_the_close_is_reset(kind: TransportKind) {
     let settings = Settings {
         linger_max: PATIENCE,
         ..Settings::default()

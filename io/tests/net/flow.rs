@@ -1,4 +1,5 @@
-//! Bytes and frames on their way: whole, in order, to the right connection, however they are cut.
+//! Tests of delivery: frames arrive whole, in order and on the right connection, however they are
+//! split.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::Shutdown;

@@ -1,4 +1,4 @@
-//! Bounds: each is met by a test that goes beyond it.
+//! Tests that exceed each limit of the connection table.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
@@ -13,7 +13,7 @@ over_both_transports!(
     an_ipv4_client_of_a_listener_for_both_has_an_ipv4_address,
     a_reader_that_takes_nothing_is_bounded_and_cut,
     a_reader_that_owes_too_much_is_cut,
-    room_is_told_to_whoever_asked_for_it,
+    a_full_queue_reports_when_it_has_room_again,
     begun_frames_share_one_budget_and_the_largest_is_cut,
     many_small_frames_that_do_not_end_cost_no_large_one_that_does,
     readers_that_owe_too_much_together_are_cut_and_no_other,
@@ -36,7 +36,7 @@ fn a_reader_that_takes_nothing_is_bounded_and_cut(kind: TransportKind) {
     client.set_nonblocking(true).expect("an open socket");
     let mut owed_most = 0;
     let ended_by = loop {
-        // The server stops reading when its answers find no room, so that our own writes come to a halt.
+        // The server stops reading when its output queue is full, so these writes eventually block.
         while client.write(&request).is_ok() {}
         let facts = server.ask(0, move |net, _| net.facts(id));
         owed_most = owed_most.max(facts.map_or(0, |facts| facts.owed_bytes));
@@ -77,7 +77,7 @@ fn a_reader_that_owes_too_much_is_cut(kind: TransportKind) {
     assert_eq!(server.closed(), (id, EndedBy::Us(Reason::SlowReader)));
 }
 
-fn room_is_told_to_whoever_asked_for_it(kind: TransportKind) {
+fn a_full_queue_reports_when_it_has_room_again(kind: TransportKind) {
     let server = Server::start(kind, 1, &Reply::Nothing, &Settings::default());
     let mut client = server.connect_with_small_window();
     let id = server.opened();
@@ -115,7 +115,7 @@ fn begun_frames_share_one_budget_and_the_largest_is_cut(kind: TransportKind) {
             .is_some_and(|facts| facts.bytes_in == 5_000)
     });
 
-    // It may be cut while it still writes.
+    // The connection may be aborted during this write.
     let _ = large.write_all(&frame(&[2; 1_000_000])[..500_000]);
 
     assert_eq!(
@@ -253,7 +253,8 @@ fn a_full_core_accepts_again_when_a_connection_ends(kind: TransportKind) {
 
     let refused = || server.ask(0, |net, _| net.traffic().refused);
 
-    // Who comes before the cancelled accept has ended is refused. Who comes later waits, and is served.
+    // A client that connects before the accept is cancelled is refused. A later one waits, and is
+    // served.
     let mut waiting = loop {
         let before = refused();
         let mut client = server.connect();

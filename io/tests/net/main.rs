@@ -1,4 +1,4 @@
-//! The network table over real sockets: each test runs over both transports.
+//! Tests of the connection table over real sockets. Each runs on both transports.
 
 mod ends;
 mod flow;

@@ -1,4 +1,4 @@
-//! A server of the tests: cores that run the product's loop around a service that does what a test says.
+//! The test server: cores that run the real event loop around a scripted service.
 
 use std::io::Read;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -53,14 +53,14 @@ pub(crate) fn frame(payload: &[u8]) -> Vec<u8> {
     [&len.to_be_bytes(), payload].concat()
 }
 
-/// Reads exactly so many bytes.
+/// Reads exactly `len` bytes.
 pub(crate) fn receive(stream: &mut TcpStream, len: usize) -> Vec<u8> {
     let mut bytes = vec![0; len];
     stream.read_exact(&mut bytes).expect("an answer in time");
     bytes
 }
 
-/// What the service of a core was told.
+/// An event that a core's service received.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Seen {
     Opened(ConnectId),
@@ -77,11 +77,11 @@ pub(crate) enum Reply {
     Echo,
     /// Sends it back with a shared body behind it.
     WithBody(Vec<u8>),
-    /// Takes it in silence.
+    /// Accepts it without a response.
     Nothing,
-    /// Does not take it.
+    /// Declines it.
     Pause,
-    /// Sends it back and ends.
+    /// Sends it back and closes.
     EchoAndClose(EndedBy),
 }
 
@@ -94,7 +94,7 @@ pub(crate) struct Script {
 
 impl Script {
     fn see(&self, seen: Seen) {
-        // A test that has ended does not look any more.
+        // The receiver is gone once the test has ended.
         let _ = self.seen.send(seen);
     }
 }
@@ -145,7 +145,7 @@ impl Service<Lengths> for Script {
 
 type Command = Box<dyn FnOnce(&mut Net<Lengths>, &mut Script) + Send>;
 
-/// A running server; ends with the value.
+/// A running server, stopped on drop.
 pub(crate) struct Server {
     pub(crate) address: SocketAddr,
     pub(crate) seen: mpsc::Receiver<Seen>,
@@ -258,7 +258,7 @@ impl Server {
         stream
     }
 
-    /// A client whose kernel takes little before it is read.
+    /// Connects a client with a small receive buffer.
     pub(crate) fn connect_with_small_window(&self) -> TcpStream {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
         socket.set_recv_buffer_size(16 << 10).expect("a valid size");
@@ -302,7 +302,7 @@ impl Server {
         answered.recv_timeout(PATIENCE).expect("an answer in time")
     }
 
-    /// Has something run on a core.
+    /// Runs a closure on a core without waiting.
     pub(crate) fn tell(
         &self,
         core: usize,
@@ -316,7 +316,7 @@ impl Server {
         self.cores[core].seat.ringer.ring();
     }
 
-    /// Waits until something was seen for which `pick` has an answer.
+    /// Waits for an event for which `pick` returns a value.
     pub(crate) fn wait_for<R>(&self, mut pick: impl FnMut(&Seen) -> Option<R>) -> R {
         loop {
             let seen = self

@@ -1,4 +1,5 @@
-//! A core that stood still: what queued up is heard before anybody's end is taken, and nobody was silent meanwhile.
+//! Tests of a stalled core: queued input is read before closes are handled, and the stall causes no
+//! timeouts.
 
 use std::io::Write;
 use std::sync::mpsc::{self, Sender};
@@ -11,14 +12,14 @@ use crate::over_both_transports;
 use crate::server::{PATIENCE, Reply, Seen, Server, frame, receive};
 
 over_both_transports!(
-    who_came_back_is_heard_before_the_end_of_the_former_connection,
+    a_reconnect_is_read_before_the_old_connection_closes,
     a_broken_connection_is_no_end_by_the_peer,
     a_reset_connection_costs_no_turns_while_its_end_is_deferred,
-    ends_are_taken_at_once_where_their_places_are_needed,
-    silence_counts_anew,
+    deferred_closes_are_handled_at_once_when_the_table_is_full,
+    a_stall_restarts_the_timers,
 );
 
-/// Keeps a core from its turns until the value is dropped; then it learns that it stood still.
+/// Blocks a core until dropped, and then reports the stall to it.
 struct Standstill(Option<Sender<()>>);
 
 impl Standstill {
@@ -27,7 +28,7 @@ impl Standstill {
         let (end, ended) = mpsc::channel::<()>();
         server.tell(0, move |net, _| {
             begin.send(()).expect("a test that waits");
-            // The other end goes, or a test that failed never lets it go.
+            // Returns when the sender is dropped, or on timeout if the test has failed.
             let _ = ended.recv_timeout(PATIENCE);
             net.stood_still(Clock::now());
         });
@@ -40,7 +41,7 @@ impl Standstill {
     }
 }
 
-fn who_came_back_is_heard_before_the_end_of_the_former_connection(kind: TransportKind) {
+fn a_reconnect_is_read_before_the_old_connection_closes(kind: TransportKind) {
     let server = Server::start(kind, 1, &Reply::Echo, &Settings::default());
     let former = server.connect();
     let former_id = server.opened();
@@ -99,7 +100,7 @@ fn a_reset_connection_costs_no_turns_while_its_end_is_deferred(kind: TransportKi
     assert!(turns < 200, "{turns} turns for nothing");
 }
 
-fn ends_are_taken_at_once_where_their_places_are_needed(kind: TransportKind) {
+fn deferred_closes_are_handled_at_once_when_the_table_is_full(kind: TransportKind) {
     let settings = Settings {
         connections_max: 2,
         ..Settings::default()
@@ -120,7 +121,7 @@ fn ends_are_taken_at_once_where_their_places_are_needed(kind: TransportKind) {
     receive(&mut third, 8);
 }
 
-fn silence_counts_anew(kind: TransportKind) {
+fn a_stall_restarts_the_timers(kind: TransportKind) {
     let settings = Settings {
         idle_close: Duration::from_millis(600),
         frame_deadline: Duration::from_millis(600),

@@ -1,4 +1,5 @@
-//! The same table where clients speak TLS: what they say arrives whole, what they are told too, and who may not come in does not.
+//! Tests of the connection table with TLS: data arrives whole in both directions, and unauthorized
+//! clients are refused.
 
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
@@ -25,19 +26,19 @@ use crate::server::{Reply, Seen, Server, frame};
 
 over_both_transports!(
     frames_come_back_whole_in_either_version_however_they_are_cut,
-    a_long_list_arrives_whole_and_its_marks_are_told,
-    a_port_may_serve_those_in_the_clear_too_or_refuse_them,
-    whoever_cannot_show_the_right_certificate_is_told_so_and_goes,
+    a_long_list_arrives_whole_and_its_marks_are_reported,
+    a_port_may_allow_or_refuse_plaintext,
+    a_client_without_a_valid_certificate_gets_an_alert,
     many_newcomers_at_once_are_all_served,
-    the_end_is_told_so_that_nobody_takes_it_for_a_cut,
-    who_says_that_nothing_follows_has_ended,
-    who_begins_and_does_not_go_on_is_cut,
+    a_close_sends_close_notify,
+    a_close_notify_ends_the_connection,
+    an_unfinished_handshake_times_out,
     rubbish_within_tls_ends_one_connection_only,
 );
 
 type Client = StreamOwned<ClientConnection, TcpStream>;
 
-/// An authority, and what it signed, in a folder.
+/// A certificate authority, with a directory for the files it signs.
 struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     folder: TempDir,
@@ -68,7 +69,7 @@ impl Authority {
         file
     }
 
-    /// A port whose clients are known to `clients`, if they need to be.
+    /// A port that requires client certificates signed by `clients`, if given.
     fn port(&self, is_required: bool, clients: Option<&Self>) -> PortTls {
         let (certificate, key) = self.sign("localhost", ExtendedKeyUsagePurpose::ServerAuth);
         let files = Files {
@@ -87,7 +88,8 @@ impl Authority {
         }
     }
 
-    /// A client that trusts this authority, and shows a certificate of another.
+    /// A client that trusts this authority, and optionally presents a certificate signed by
+    /// another.
     fn client(
         &self,
         stream: TcpStream,
@@ -148,7 +150,7 @@ fn frames_come_back_whole_in_either_version_however_they_are_cut(kind: Transport
             client.write_all(&frames[cut..]).expect("room");
             assert_eq!(receive(&mut client, frames.len()), frames, "cut={cut}");
         }
-        // Not one round trip more than it takes.
+        // The handshake took no extra round trip.
         assert_eq!(client.conn.handshake_kind(), Some(HandshakeKind::Full));
         let payload: Vec<u8> = (0..1_u32 << 20)
             .map(|index| ((index * 31) >> 3) as u8)
@@ -160,7 +162,7 @@ fn frames_come_back_whole_in_either_version_however_they_are_cut(kind: Transport
     server.wait_until(0, |net| net.partial_bytes() == 0);
 }
 
-fn a_long_list_arrives_whole_and_its_marks_are_told(kind: TransportKind) {
+fn a_long_list_arrives_whole_and_its_marks_are_reported(kind: TransportKind) {
     let authority = Authority::new();
     let port = authority.port(true, None);
     let list: Vec<u8> = (0..3_u32 << 20).map(|index| (index % 251) as u8).collect();
@@ -181,7 +183,7 @@ fn a_long_list_arrives_whole_and_its_marks_are_told(kind: TransportKind) {
     server.wait_until(0, |net| net.owed_bytes() == 0);
 }
 
-fn a_port_may_serve_those_in_the_clear_too_or_refuse_them(kind: TransportKind) {
+fn a_port_may_allow_or_refuse_plaintext(kind: TransportKind) {
     let authority = Authority::new();
     let open = authority.port(false, None);
     let server = Server::start(kind, 1, &Reply::Echo, &settings(open));
@@ -205,14 +207,15 @@ fn a_port_may_serve_those_in_the_clear_too_or_refuse_them(kind: TransportKind) {
     assert_eq!(server.ask(0, |net, _| net.traffic().refused_plain), 1);
 }
 
-fn whoever_cannot_show_the_right_certificate_is_told_so_and_goes(kind: TransportKind) {
+fn a_client_without_a_valid_certificate_gets_an_alert(kind: TransportKind) {
     let (authority, clients, others) = (Authority::new(), Authority::new(), Authority::new());
     let port = authority.port(true, Some(&clients));
     let credentials = Arc::clone(&port.credentials);
     let server = Server::start(kind, 1, &Reply::Echo, &settings(port));
     let come = |shown_of| {
         let mut client = authority.client(server.connect(), &version::TLS13, shown_of);
-        // With the last word of its own the client has sent the frame, too, and hears only then what it lacks.
+        // The client sends the frame with its last handshake message, and only then receives the
+        // alert.
         client.write_all(&frame(b"hello"))?;
         let mut answer = [0; 9];
         client.read_exact(&mut answer).map(|()| answer)
@@ -225,7 +228,7 @@ fn whoever_cannot_show_the_right_certificate_is_told_so_and_goes(kind: Transport
     }
     assert_eq!(server.ask(0, |net, _| net.traffic().tls_faults), 2);
 
-    // From the next reading of the files on it is the others who are known.
+    // After a reload, the other authority is the trusted one.
     authority.write("clients.pem", &others.issuer.pem());
     credentials.read_again().expect("good files");
     assert!(come(Some(&clients)).is_err() && come(Some(&others)).is_ok());
@@ -243,7 +246,7 @@ fn a_file_that_was_replaced_is_seen_to_be_even_by_an_older_one() {
     let before = credentials.written_at();
     assert_eq!(credentials.written_at(), before);
 
-    // As tools copy that keep dates.
+    // Like a copy that preserves timestamps.
     let file = fs::File::options()
         .write(true)
         .open(authority.folder.path().join("clients.pem"));
@@ -264,7 +267,7 @@ fn many_newcomers_at_once_are_all_served(kind: TransportKind) {
         .map(|stream| authority.client(stream, &version::TLS13, None))
         .collect();
     for client in &mut clients {
-        // The first word of each; none has an answer before all have said it.
+        // Send every ClientHello before any response is read.
         client.conn.write_tls(&mut client.sock).expect("room");
     }
     for client in &mut clients {
@@ -277,7 +280,7 @@ fn many_newcomers_at_once_are_all_served(kind: TransportKind) {
     assert_eq!(server.ask(0, |net, _| net.traffic().tls_opened), 100);
 }
 
-fn the_end_is_told_so_that_nobody_takes_it_for_a_cut(kind: TransportKind) {
+fn a_close_sends_close_notify(kind: TransportKind) {
     let authority = Authority::new();
     let port = authority.port(true, None);
     let last = Reply::EchoAndClose(EndedBy::Operator);
@@ -288,12 +291,12 @@ fn the_end_is_told_so_that_nobody_takes_it_for_a_cut(kind: TransportKind) {
     let mut all = Vec::new();
     let ended = client.read_to_end(&mut all);
 
-    // Without a word that nothing follows it would be an error.
+    // Without `close_notify` this would be an error.
     assert_eq!((ended.ok(), all), (Some(8), frame(b"last")));
 }
 
-/// Tunnels keep the connection open for a minute after that.
-fn who_says_that_nothing_follows_has_ended(kind: TransportKind) {
+/// Tunnels keep the socket open for a minute after `close_notify`.
+fn a_close_notify_ends_the_connection(kind: TransportKind) {
     let authority = Authority::new();
     let port = authority.port(true, None);
     let server = Server::start(kind, 1, &Reply::Echo, &settings(port));
@@ -308,7 +311,7 @@ fn who_says_that_nothing_follows_has_ended(kind: TransportKind) {
     assert_eq!(client.read(&mut [0; 1]).ok(), Some(0));
 }
 
-fn who_begins_and_does_not_go_on_is_cut(kind: TransportKind) {
+fn an_unfinished_handshake_times_out(kind: TransportKind) {
     let authority = Authority::new();
     let settings = Settings {
         frame_deadline: Duration::from_millis(200),
@@ -338,7 +341,7 @@ fn rubbish_within_tls_ends_one_connection_only(kind: TransportKind) {
     let mut broken = authority.client(server.connect(), &version::TLS12, None);
     broken.write_all(&frame(b"well")).expect("room");
     assert_eq!(receive(&mut broken, 8), frame(b"well"));
-    // A record that no key of this connection has made.
+    // A record that was not encrypted with this session's keys.
     broken.sock.write_all(&[23, 3, 3, 0, 32]).expect("room");
     broken.sock.write_all(&[7; 32]).expect("room");
 

@@ -39,7 +39,7 @@ pub fn local<'a>(providers: &'a [Provider], host: &str) -> Option<&'a Provider> 
 /// Picks a provider by weighted rendezvous hashing. Every client picks the same provider for the same key. When a provider is added or
 /// removed, only the keys that it gains or loses move.
 pub fn by_key<'a>(providers: &'a [Provider], key: &str) -> Option<&'a Provider> {
-    // The provider that draws the highest number for this key, of draws that favour by weight.
+    // Each provider draws a weighted number for this key, and the highest wins.
     let (key, least) = (hash(key, 0), least(providers));
     let draw = |provider: &Provider| {
         let number = hash(provider.address(), key) >> 11;
@@ -73,7 +73,8 @@ impl RoundRobin {
     /// Picks the next provider in proportion to its weight. The picks of each provider are spread evenly over time.
     pub fn next_by_weight<'a>(&self, providers: &'a [Provider]) -> Option<&'a Provider> {
         let total = total(providers).max(1);
-        // Steps of the golden ratio spread over the whole; without a common divisor with it they meet each place once.
+        // Golden-ratio steps spread the picks evenly. A step coprime to the total visits each
+        // position once.
         let mut step = (total as f64 * 0.618_034) as u64 | 1;
         while greatest_common_divisor(step, total) != 1 {
             step += 1;
@@ -86,7 +87,7 @@ impl RoundRobin {
     }
 }
 
-/// The provider at this place of all weights in a row, which begins anew at its end.
+/// The provider at this position when all weights are laid end to end, wrapping around.
 fn at(providers: &[Provider], place: u64) -> Option<&Provider> {
     let least = least(providers);
     let mut place = place % total(providers).max(1);
@@ -104,7 +105,7 @@ fn total(providers: &[Provider]) -> u64 {
     weights.sum()
 }
 
-/// What counts as the weight of a provider that says 0: 1 where all of them do.
+/// The effective weight of a provider with weight 0: 1 if all have weight 0, and otherwise 0.
 fn least(providers: &[Provider]) -> u32 {
     u32::from(providers.iter().all(|provider| provider.weight() == 0))
 }
@@ -116,7 +117,7 @@ fn greatest_common_divisor(one: u64, other: u64) -> u64 {
     }
 }
 
-/// The same everywhere and for ever: FNV-1a, its bits mixed once more.
+/// A hash that must be the same on every platform and in every version: FNV-1a with a final mix.
 fn hash(text: &str, seed: u64) -> u64 {
     let begin = 0xcbf2_9ce4_8422_2325 ^ seed;
     let hash = text.bytes().fold(begin, |hash, byte| {

@@ -1,4 +1,4 @@
-//! The clocks, as the machine is told them.
+//! The clocks and randomness passed to the client's state machine.
 
 use std::hash::BuildHasher;
 use std::hash::RandomState;
@@ -23,7 +23,7 @@ pub(crate) fn monotonic() -> machine::Instant {
     machine::Instant(u64::try_from(nanoseconds).unwrap_or(u64::MAX))
 }
 
-/// A number that nobody can guess who is not in this process, and that is no secret.
+/// A number that other processes cannot predict. It is not suitable for secrets.
 pub(crate) fn random() -> u64 {
     RandomState::new().hash_one(START.elapsed())
 }

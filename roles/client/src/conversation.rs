@@ -1,4 +1,5 @@
-//! What is said to a server and heard from it, over a socket that never waits: the same on a thread and in a task.
+//! One connection to a server over a non-blocking socket. The thread and the tokio driver share
+//! this code.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -8,20 +9,21 @@ use crate::dial::look_aside;
 use crate::registry::Registry;
 use crate::speech::Speech;
 
-/// Memory for what comes that is kept between two lists.
+/// The most receive buffer capacity kept between frames.
 const BUFFER_KEPT_BYTES: usize = 256 << 10;
 /// Most bytes of responses that may queue up while the server reads nothing. Beyond it, the client disconnects.
 const UNREAD_BYTES_MAX: usize = 16 << 20;
-/// What is read at a time.
+/// The most bytes per read.
 pub(crate) const READ_BYTES: usize = 16 << 10;
 
-/// A connection while it lasts.
+/// The buffers and TLS state of a connection.
 pub(crate) struct Conversation {
     registry: Arc<Registry>,
     speech: Speech,
-    /// The begin of a frame whose end has not come.
+    /// The received part of an incomplete frame.
     heard: Vec<u8>,
-    /// What is to be said, and what is to be sent for it.
+    /// Encoded frames. The buffer below holds them, encrypted if needed, until the socket takes
+    /// them.
     said: Vec<u8>,
     unsent: Vec<u8>,
     /// Bytes of responses queued since the socket last accepted data.
@@ -40,7 +42,7 @@ impl Conversation {
         }
     }
 
-    /// Takes in what has come, and tells it to whoever waits for it. Says why nothing more can be heard.
+    /// Handles received bytes and wakes the waiting handles. An error is the reason to disconnect.
     pub(crate) fn hear(&mut self, received: &[u8]) -> Result<(), String> {
         let queued = self.said.len();
         self.on_received(received)?;
@@ -57,7 +59,7 @@ impl Conversation {
             return Err("the server closed the connection".to_owned());
         }
         if self.heard.is_empty() && self.speech.is_plain() {
-            // Most frames come whole, and are taken from where they are.
+            // Most frames arrive whole and are decoded in place.
             let taken = self.registry.hear(received, &mut self.said)?;
             self.heard.extend_from_slice(&received[taken..]);
             return Ok(());
@@ -72,13 +74,13 @@ impl Conversation {
         Ok(())
     }
 
-    /// Whether something was heard that the server wants answered.
+    /// Whether responses to the server are waiting to be sent.
     pub(crate) fn has_answers(&self) -> bool {
         !self.said.is_empty()
     }
 
-    /// Sends all that there is to say, as far as the socket takes it. Tells how long there is nothing more if nothing happens first, or why nothing
-    /// more can be said.
+    /// Sends as much pending output as the socket takes. Returns the time until the next timer, or
+    /// the reason to disconnect.
     pub(crate) fn speak(&mut self, socket: &mut impl Write) -> Result<Duration, String> {
         let rests = self.registry.speak(&mut self.said)?;
         self.send(socket).map_err(|error| error.to_string())?;

@@ -1,4 +1,4 @@
-//! The way to a server: who there is, and a socket to one. All of it waits, so tasks have it done on a thread.
+//! Server discovery and connecting. All of it blocks, so the tokio driver runs it on a thread.
 
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
@@ -14,19 +14,19 @@ use crate::clock::random;
 use crate::registry::Registry;
 use crate::speech::Speech;
 
-/// How long a node may take for each part of its answer.
+/// The timeout for each read and write of a discovery request.
 const ANSWER_MAX: Duration = Duration::from_secs(3);
-/// The longest answer that is read: the servers of a large cluster.
+/// The longest discovery response that is read, enough for a large cluster.
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
 
-/// A socket to a server, which does not wait, and how that is spoken to.
+/// A non-blocking socket to a server, with its TLS state.
 pub(crate) struct Dialled {
     pub(crate) stream: TcpStream,
     pub(crate) speech: Speech,
     pub(crate) server: String,
 }
 
-/// Connects to one of the servers that there are by now. Tells who was tried, and why it failed.
+/// Refreshes the server list and connects to one server. An error names the address and the cause.
 pub(crate) fn dial(registry: &Registry) -> Result<Dialled, String> {
     registry.state().looks();
     let unknown = look(registry).err();
@@ -48,7 +48,8 @@ pub(crate) fn dial(registry: &Registry) -> Result<Dialled, String> {
     }
 }
 
-/// Asks which servers there are, so that the next one is known when this one is gone.
+/// Refreshes the server list on a thread if it is due, so that the next server is known when this
+/// one fails.
 pub(crate) fn look_aside(registry: &Arc<Registry>) {
     if registry.settings.tellers.is_empty() {
         return;
@@ -61,13 +62,14 @@ pub(crate) fn look_aside(registry: &Arc<Registry>) {
     drop(state);
     let registry = Arc::clone(registry);
     let looks = move || drop(look(&registry));
-    // Without a thread it is asked the next time.
+    // If the thread cannot start, the next refresh tries again.
     let _ = thread::Builder::new()
         .name("rollcall servers".to_owned())
         .spawn(looks);
 }
 
-/// Asks one node after the other, from a random one on. While all are silent the servers stay as they were told last.
+/// Asks each discovery node in turn, starting at a random one. If all fail, the previous list
+/// stays.
 fn look(registry: &Registry) -> Result<(), String> {
     let tellers = &registry.settings.tellers;
     let first = random() as usize % tellers.len().max(1);
@@ -88,12 +90,12 @@ fn look(registry: &Registry) -> Result<(), String> {
     }
 }
 
-/// What a node answers, as text.
+/// Fetches the server list from one node.
 fn ask(settings: &Settings, node: &str) -> io::Result<String> {
     let stream = connect(node)?;
     stream.set_read_timeout(Some(ANSWER_MAX))?;
     stream.set_write_timeout(Some(ANSWER_MAX))?;
-    // Version 1.0: the answer ends with the connection, and comes in one piece.
+    // With HTTP/1.0 the response is not chunked, and ends when the connection closes.
     let question = format!("GET /api/servers/query HTTP/1.0\r\nHost: {node}\r\n\r\n");
     let answer = exchange(settings, node, stream, &question)?;
     let status_line = match http::parse_response(answer.as_bytes()) {
@@ -129,7 +131,7 @@ fn say_and_hear(stream: &mut (impl Read + Write), question: &str) -> io::Result<
     stream.write_all(question.as_bytes())?;
     let mut answer = String::new();
     match stream.take(ANSWER_BYTES_MAX).read_to_string(&mut answer) {
-        // Some end a TLS connection without a word.
+        // Some servers close a TLS connection without `close_notify`.
         Err(error) if error.kind() == io::ErrorKind::UnexpectedEof && !answer.is_empty() => {}
         heard => drop(heard?),
     }

@@ -1,4 +1,5 @@
-//! The thread behind a client of programs that wait: it waits for its server, for the time, and for its users at once.
+//! The background thread of the blocking client. It waits for its socket, its timers and its
+//! handles at once.
 
 use std::convert::Infallible;
 use std::io::{self, Read};
@@ -19,12 +20,12 @@ use crate::{Error, Settings};
 const BELL: Token = Token(0);
 const SOCKET: Token = Token(1);
 
-/// Wakes the thread where it waits.
+/// Wakes the thread from its poll.
 struct Bell(mio::Waker);
 
 impl Wake for Bell {
     fn wake(self: Arc<Self>) {
-        // Whoever cannot be woken has ended.
+        // This fails only if the thread has exited.
         let _ = self.0.wake();
     }
 }
@@ -36,7 +37,7 @@ pub(crate) struct Driver {
 }
 
 impl Driver {
-    /// Starts one.
+    /// Validates the settings and starts the thread.
     pub(crate) fn start(settings: Settings) -> Result<Arc<Registry>, Error> {
         settings.check()?;
         let started = || -> io::Result<_> {
@@ -65,7 +66,7 @@ impl Driver {
         }
     }
 
-    /// Waits until there is something to tell a server, or all is over.
+    /// Waits until a server is needed. Returns false if the client has shut down.
     fn is_wanted(&mut self) -> bool {
         loop {
             let state = self.registry.state();
@@ -80,7 +81,7 @@ impl Driver {
         }
     }
 
-    /// Stays with a server for as long as it can. Tells why it cannot any longer.
+    /// Serves one connection until it ends, and returns the reason.
     fn visit(&mut self, dialled: Dialled) -> Result<Infallible, String> {
         let Dialled {
             stream,
@@ -108,7 +109,7 @@ impl Driver {
         }
     }
 
-    /// Lets some time pass, unless all is over.
+    /// Sleeps for `pause`, or until the client shuts down.
     fn rest(&mut self, pause: Duration) {
         let end = Instant::now() + pause;
         while !self.registry.state().has_ended()
@@ -119,7 +120,7 @@ impl Driver {
     }
 
     fn wait(&mut self, time: Option<Duration>) {
-        // Cut short by a signal, it is called again.
+        // If a signal interrupts the poll, the caller's loop repeats it.
         let _ = self.poll.poll(&mut self.events, time);
     }
 }

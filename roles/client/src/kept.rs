@@ -1,4 +1,4 @@
-//! Registrations in somebody's hand: each lasts as long as that does. What both kinds of client hold behind their own words.
+//! The handles behind the public types of both clients. A registration lasts as long as its handle.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -13,10 +13,11 @@ use crate::topic::{Standing, Topic};
 use crate::wait::wait;
 use crate::{Error, Scope, Service};
 
-/// All who have something of a client in hand. With the last of them it ends.
+/// Shared by a client and all its handles. Dropping the last reference shuts the client down.
 pub(crate) struct Users {
     pub(crate) registry: Arc<Registry>,
-    /// Whether the last of them waits until the registry knows: a program may end right after.
+    /// Whether that drop waits for the registry's acknowledgement, because the program may exit
+    /// right after it.
     pub(crate) can_wait: bool,
 }
 
@@ -31,7 +32,7 @@ impl Drop for Users {
     }
 }
 
-/// One registration.
+/// The handle of one registration.
 pub(crate) struct Kept {
     users: Arc<Users>,
     registration: Registration,
@@ -56,7 +57,7 @@ impl Kept {
         })
     }
 
-    /// A publisher with these texts.
+    /// Registers a publisher with these strings.
     pub(crate) fn publisher(
         users: &Arc<Users>,
         service: &Service,
@@ -70,7 +71,7 @@ impl Kept {
         ))
     }
 
-    /// It has these texts from here on.
+    /// Replaces the published strings.
     pub(crate) fn republish(&self, texts: Boxes) {
         let registry = &self.users.registry;
         registry.change(|state| {
@@ -78,7 +79,7 @@ impl Kept {
         });
     }
 
-    /// Waits until a server has taken it, as it is.
+    /// Ready when a server has acknowledged the current version, or refused it permanently.
     pub(crate) fn poll_taken(&self, context: &Context<'_>) -> Poll<Result<(), Error>> {
         self.look(|topic| match &topic.standing {
             Standing::Taken => Poll::Ready(Ok(())),
@@ -93,7 +94,7 @@ impl Kept {
         })
     }
 
-    /// Why that took too long.
+    /// The error for an acknowledgement that timed out.
     pub(crate) fn not_taken(&self) -> Error {
         Error::NotTaken {
             service: self.service().to_owned(),
@@ -102,13 +103,13 @@ impl Kept {
         }
     }
 
-    /// Takes it back, though it is still in hand.
+    /// Unregisters while the handle still exists.
     pub(crate) fn take_back(&self) {
         let registry = &self.users.registry;
         registry.change(|state| state.unregister(&self.registration));
     }
 
-    /// Waits until a server knows that.
+    /// Ready when a server has acknowledged the unregistration.
     pub(crate) fn poll_gone(&self, context: &Context<'_>) -> Poll<()> {
         let mut state = self.users.registry.state();
         if !state.client.takes_back(&self.registration) {
@@ -146,7 +147,7 @@ impl Drop for Kept {
     }
 }
 
-/// A subscriber, and what it has seen.
+/// A subscription, and the last list returned to the caller.
 pub(crate) struct Following {
     pub(crate) kept: Kept,
     seen: Option<List>,
@@ -164,7 +165,8 @@ impl Following {
         self.kept.look(|topic| topic.lists.all().cloned())
     }
 
-    /// Waits until the list is another than the one that was seen last; nothing if it never will be.
+    /// Ready when the list differs from the last one returned, or with `None` after a permanent
+    /// refusal.
     pub(crate) fn poll_change(&mut self, context: &Context<'_>) -> Poll<Option<Change>> {
         let (number, seen) = (self.kept.number, &self.seen);
         let list = self.kept.look(|topic| match topic.lists.all() {
@@ -183,7 +185,7 @@ impl Following {
     }
 }
 
-/// A configurator, and the version that it has seen.
+/// A configuration watch, and the last version returned to the caller.
 pub(crate) struct Watching {
     pub(crate) kept: Kept,
     seen: Option<i64>,
@@ -216,7 +218,7 @@ impl Watching {
     }
 }
 
-/// The texts of a publisher, if servers take so many.
+/// Collects a publisher's strings and checks them against the server's limits.
 pub(crate) fn texts<T: AsRef<str>>(texts: impl IntoIterator<Item = T>) -> Result<Boxes, Error> {
     let texts: Vec<_> = texts.into_iter().collect();
     let boxes: Boxes = texts.iter().map(AsRef::as_ref).collect();
@@ -232,5 +234,5 @@ pub(crate) fn texts<T: AsRef<str>>(texts: impl IntoIterator<Item = T>) -> Result
     Err(Error::Unfit(fault))
 }
 
-/// What is left of a frame beside the names.
+/// The part of a frame that is not reserved for names.
 const TEXT_BYTES_MAX: usize = limits::FRAME_BYTES_MAX - (16 << 10);

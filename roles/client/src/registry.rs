@@ -1,6 +1,8 @@
-//! What the users of a client and its driver share: the machine, and what is known of each registration.
+//! The state shared by a client's handles and its driver: the state machine, and the status of each
+//! registration.
 //!
-//! Users change what is to be so and ring; the driver, a thread or a task, says it to a server and takes in what that tells.
+//! Handles change the desired state and wake the driver. The driver, a thread or a task, sends the
+//! changes to a server and applies its responses and pushes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -28,20 +30,20 @@ pub(crate) struct State {
     pub(crate) client: Client,
     pub(crate) topics: BTreeMap<Registration, Topic>,
     pub(crate) servers: Servers,
-    /// When it was asked last which servers there are.
+    /// When the server list was last requested.
     looked_at: Option<Instant>,
-    /// The one that it is connected to, since when, or why there is none.
+    /// The connected server and the time of connecting, or the reason why there is none.
     server: Result<(String, Instant), String>,
-    /// Given last: to publishers, and to whoever has a registration in hand.
+    /// The last number issued to a publisher or handle.
     numbers: u64,
-    /// Nobody has anything in hand any more.
+    /// Whether all handles have been dropped.
     is_over: bool,
     leaving: Option<Waker>,
 }
 
-/// What is to be told when nobody holds the state.
+/// Notifications to deliver after the lock is released.
 struct News {
-    /// Nothing where nobody wants to know.
+    /// `None` if no event callback is set.
     events: Option<Vec<Event>>,
     woken: Vec<Waker>,
 }
@@ -70,7 +72,7 @@ impl Registry {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Changes what is to be so, and has the driver say it.
+    /// Changes the desired state and wakes the driver.
     pub(crate) fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.state();
         let changed = change(&mut state);
@@ -86,7 +88,7 @@ impl Registry {
         events.for_each(|event| self.settings.tell(&event));
     }
 
-    /// A server is there.
+    /// Records a new connection.
     pub(crate) fn connected(&self, server: &str) {
         let now = clock::monotonic();
         let mut state = self.state();
@@ -98,7 +100,7 @@ impl Registry {
         });
     }
 
-    /// It is no more, or none was reached.
+    /// Records that the connection ended, or that no server was reached.
     pub(crate) fn disconnected(&self, why: String) {
         let mut state = self.state();
         state.client.disconnected();
@@ -119,7 +121,8 @@ impl Registry {
         });
     }
 
-    /// Appends what the server is to be told at the time. Tells how long that is nothing more if nothing happens first, or why nobody talks any more.
+    /// Appends the frames that are due. Returns the time until the next timer, or the reason to
+    /// disconnect.
     pub(crate) fn speak(&self, said: &mut Vec<u8>) -> Result<Duration, String> {
         let now = clock::now();
         let mut state = self.state();
@@ -131,7 +134,8 @@ impl Registry {
         }
     }
 
-    /// Takes the frames that are there, and appends what is to be said to them. Tells how many bytes they took.
+    /// Handles all complete frames and appends their responses. Returns the number of bytes
+    /// consumed.
     pub(crate) fn hear(&self, heard: &[u8], said: &mut Vec<u8>) -> Result<usize, String> {
         let mut news = News {
             events: self.settings.tells_events().then(Vec::new),
@@ -149,7 +153,7 @@ impl State {
         self.numbers
     }
 
-    /// Has something registered from here on.
+    /// Adds or updates a registration.
     pub(crate) fn register(&mut self, registration: &Registration, boxes: Boxes) -> &mut Topic {
         let now = clock::monotonic();
         let topic = self.topics.entry(registration.clone());
@@ -161,7 +165,7 @@ impl State {
         topic
     }
 
-    /// Somebody has it in hand no more; the last takes it back.
+    /// Releases one handle. The last one unregisters.
     pub(crate) fn release(&mut self, registration: &Registration) {
         let Some(topic) = self.topics.get_mut(registration) else {
             return;
@@ -173,12 +177,12 @@ impl State {
         }
     }
 
-    /// Takes it back.
+    /// Withdraws a registration.
     pub(crate) fn unregister(&mut self, registration: &Registration) {
         self.client.unregister(clock::monotonic(), registration);
     }
 
-    /// Why no server has taken something yet.
+    /// Why a registration has not been accepted yet, if known.
     pub(crate) fn trouble(&self, registration: &Registration) -> Option<String> {
         let topic = self.topics.get(registration)?;
         let why = topic.trouble().map(str::to_owned);
@@ -188,7 +192,7 @@ impl State {
         })
     }
 
-    /// Nobody has anything in hand any more: what is left is taken back, and that was all.
+    /// Shuts the client down once the pending unregistrations are sent.
     pub(crate) fn end(&mut self) {
         self.is_over = true;
     }
@@ -203,7 +207,7 @@ impl State {
         self.is_over && (self.server.is_err() || !self.client.takes_anything_back())
     }
 
-    /// Waits for that.
+    /// Ready when the driver has nothing more to do.
     pub(crate) fn poll_ended(&mut self, context: &Context<'_>) -> Poll<()> {
         if self.has_ended() {
             return Poll::Ready(());
@@ -212,12 +216,12 @@ impl State {
         Poll::Pending
     }
 
-    /// It is being asked which servers there are.
+    /// Records that the server list is being refreshed.
     pub(crate) fn looks(&mut self) {
         self.looked_at = Some(clock::monotonic());
     }
 
-    /// Whether it is time for that.
+    /// Whether the server list is due for a refresh.
     pub(crate) fn is_to_look(&self) -> bool {
         let age = self.looked_at.map(|at| clock::monotonic().since(at));
         age.is_none_or(|age| age >= limits::CLIENT_LOOKS_EVERY)
@@ -238,7 +242,7 @@ impl State {
         Ok(taken)
     }
 
-    /// Takes in what a server tells, for whoever has it in hand.
+    /// Applies a response or push to its registration, and collects the notifications.
     fn take(&mut self, now: Instant, heard: Heard, news: &mut News) {
         let registration = match &heard {
             Heard::Taken(registration) | Heard::Refused { registration, .. } => {

@@ -59,7 +59,7 @@ impl Service {
         self
     }
 
-    /// As servers know it, if they take such names.
+    /// The service's id on the wire, if its names are valid.
     pub(crate) fn id(&self) -> Result<DataInfoId, Error> {
         if self.data_id.trim().is_empty() {
             return Err(Error::Unfit("the service name is empty".to_owned()));

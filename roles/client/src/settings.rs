@@ -13,7 +13,7 @@ use crate::{Error, Event};
 #[cfg(feature = "tls")]
 use crate::tls::Tls;
 
-/// How long a client waits for a server to take a registration, unless it is told otherwise.
+/// The default timeout for an acknowledgement.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// The registry's addresses and the client's options.
@@ -33,7 +33,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// ```
 #[derive(Clone)]
 pub struct Settings {
-    /// Who tells which servers there are; nobody if they are known.
+    /// The nodes to fetch the server list from. Empty if the servers are given directly.
     pub(crate) tellers: Vec<Box<str>>,
     pub(crate) servers: Vec<Box<str>>,
     app: String,
@@ -118,7 +118,7 @@ impl Settings {
         self
     }
 
-    /// Whether they can be used.
+    /// Validates the addresses and the TLS files.
     pub(crate) fn check(&self) -> Result<(), Error> {
         let all = || self.tellers.iter().chain(&self.servers);
         if all().next().is_none() {
@@ -141,7 +141,7 @@ impl Settings {
         Ok(())
     }
 
-    /// Whether anybody wants to know of events.
+    /// Whether an event callback is set.
     pub(crate) fn tells_events(&self) -> bool {
         self.on_event.is_some()
     }

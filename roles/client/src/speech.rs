@@ -1,11 +1,11 @@
-//! What goes over a socket: frames as they are, or in the records of TLS.
+//! The layer between frames and the socket: plaintext or TLS.
 
 use std::io;
 
 #[cfg(feature = "tls")]
 use crate::tls::Sealed;
 
-/// How a server is spoken to.
+/// Whether a connection uses TLS.
 pub(crate) enum Speech {
     Plain,
     #[cfg(feature = "tls")]
@@ -13,12 +13,12 @@ pub(crate) enum Speech {
 }
 
 impl Speech {
-    /// Whether what is said is what is sent.
+    /// Whether the connection is plaintext.
     pub(crate) fn is_plain(&self) -> bool {
         matches!(self, Self::Plain)
     }
 
-    /// Appends what is to be sent to say this, and moves it there.
+    /// Moves the encoded frames into `unsent`, encrypting them if needed.
     pub(crate) fn say(&mut self, said: &mut Vec<u8>, unsent: &mut Vec<u8>) -> io::Result<()> {
         match self {
             Self::Plain => unsent.append(said),
@@ -31,7 +31,7 @@ impl Speech {
         Ok(())
     }
 
-    /// Appends what the server says with the bytes that it sent.
+    /// Appends the plaintext of the received bytes.
     pub(crate) fn hear(&mut self, received: &[u8], heard: &mut Vec<u8>) -> io::Result<()> {
         match self {
             Self::Plain => heard.extend_from_slice(received),

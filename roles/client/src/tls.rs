@@ -46,7 +46,7 @@ impl Tls {
         self
     }
 
-    /// What the files say.
+    /// Builds the configuration from the files.
     pub(crate) fn config(&self) -> Result<ClientConfig, Error> {
         let mut roots = RootCertStore::empty();
         for certificate in certificates(&self.authority)? {
@@ -73,7 +73,7 @@ impl Tls {
         ClientConnection::new(Arc::new(config), host).map_err(io::Error::other)
     }
 
-    /// Speaks it over a socket that waits.
+    /// Wraps a blocking socket in TLS.
     pub(crate) fn over(
         &self,
         host: &str,
@@ -82,10 +82,10 @@ impl Tls {
         Ok(StreamOwned::new(self.connection(host)?, stream))
     }
 
-    /// Speaks it with this host, wherever the bytes go.
+    /// Creates a session with `host` that does no I/O itself.
     pub(crate) fn sealed(&self, host: &str) -> io::Result<Sealed> {
         let mut connection = self.connection(host)?;
-        // What is said before both have agreed on keys waits; the machine bounds it.
+        // Output is buffered until the handshake completes. The state machine limits its size.
         connection.set_buffer_limit(None);
         Ok(Sealed(connection))
     }
@@ -106,7 +106,7 @@ fn unusable(file: &Path, why: impl fmt::Display) -> Error {
     Error::Settings(format!("TLS file {}: {why}", file.display()))
 }
 
-/// One conversation, as bytes in and bytes out.
+/// A TLS session without I/O.
 pub(crate) struct Sealed(ClientConnection);
 
 impl Sealed {

@@ -1,4 +1,4 @@
-//! What is known of one registration, and who waits to know more.
+//! The state of one registration, and the handles waiting for it to change.
 
 use std::collections::BTreeMap;
 use std::task::{Context, Waker};
@@ -9,29 +9,29 @@ use rollcall_core::machine::Instant;
 
 use crate::Event;
 
-/// A registration as those see it who have made it.
+/// A registration as its handles see it.
 #[derive(Debug)]
 pub(crate) struct Topic {
-    /// How many have it in hand.
+    /// The number of handles.
     pub(crate) users: usize,
     pub(crate) standing: Standing,
-    /// Since when it is to be as it is.
+    /// When the registration was made or last changed.
     pub(crate) since: Instant,
-    /// What a subscriber was told.
+    /// The lists pushed to a subscriber.
     pub(crate) lists: Lists,
-    /// What a configurator was told, and in which version.
+    /// The version and value pushed to a configurator.
     pub(crate) value: Option<(i64, Option<String>)>,
-    /// Each by its number.
+    /// The waiting handles, by number.
     waiting: BTreeMap<u64, Waker>,
 }
 
-/// What servers say of a registration.
+/// The server's response to a registration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// Nothing yet.
+    /// No response yet.
     Awaited,
     Taken,
-    /// It is not taken for the time being.
+    /// Refused temporarily.
     NotTaken(String),
     Refused(String),
 }
@@ -48,7 +48,7 @@ impl Topic {
         }
     }
 
-    /// Takes in what a server tells. Says whether that is different from before.
+    /// Applies a response or push. Returns false for a push that changes nothing.
     pub(crate) fn take(&mut self, heard: &Heard) -> bool {
         match heard {
             Heard::Taken(_) => self.standing = Standing::Taken,
@@ -78,7 +78,7 @@ impl Topic {
         true
     }
 
-    /// What was taken in so long after it could be told, as an event.
+    /// The event for a response or push. `after` is the time that an acknowledgement took.
     pub(crate) fn event(
         &self,
         service: String,
@@ -103,17 +103,17 @@ impl Topic {
         }
     }
 
-    /// Has a user woken by the next news.
+    /// Registers a handle to be woken by the next update.
     pub(crate) fn wait(&mut self, user: u64, context: &Context<'_>) {
         self.waiting.insert(user, context.waker().clone());
     }
 
-    /// There are news: whoever waits is to be woken.
+    /// Takes the wakers of all waiting handles.
     pub(crate) fn woken(&mut self) -> impl Iterator<Item = Waker> {
         std::mem::take(&mut self.waiting).into_values()
     }
 
-    /// Why it is not taken.
+    /// The reason for a refusal.
     pub(crate) fn trouble(&self) -> Option<&str> {
         match &self.standing {
             Standing::Awaited | Standing::Taken => None,

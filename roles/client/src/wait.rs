@@ -1,4 +1,4 @@
-//! Waiting on a thread for what tasks wait for, too.
+//! Blocks a thread on a poll function, so that both clients can share one implementation.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
@@ -13,7 +13,7 @@ impl Wake for Unpark {
     }
 }
 
-/// Waits until `poll` is ready, for so long at most if a time is given.
+/// Blocks until `poll` is ready, or returns `None` after `time`.
 pub(crate) fn wait<T>(
     time: Option<Duration>,
     mut poll: impl FnMut(&mut Context<'_>) -> Poll<T>,

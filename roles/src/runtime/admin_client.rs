@@ -17,26 +17,27 @@ pub use error::Error;
 pub(crate) use escape::printable;
 pub(crate) use response::Response;
 
-/// How long the node may take: it asks the others, and those have three seconds.
+/// The timeout for connecting, sending and queries. The node may query its peers, which have three
+/// seconds.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How long it may take for what it is told to do.
+/// The response timeout for requests that change something.
 const ORDER_PATIENCE: Duration = Duration::from_secs(60);
-/// How an address begins where TLS is spoken.
+/// The address prefix that selects TLS.
 const HTTPS: &str = "https://";
 
-/// A node that passes orders on: any of the cluster.
+/// A client for the HTTP API of one node. Any node forwards commands to the rest of its cluster.
 #[derive(Debug)]
 pub struct Door {
-    /// One of its HTTP ports, `host:port`, with `https://` before it to speak TLS.
+    /// The node's HTTP port as `host:port`, prefixed with `https://` for TLS.
     pub at: String,
-    /// What shows that this operator may give orders, where one is set.
+    /// The admin token or access key, if one is set.
     pub token: Option<MaskedString>,
-    /// By what the node is known.
+    /// How to verify the node's certificate.
     pub trust: Option<Trust>,
 }
 
 impl Door {
-    /// That one, with the rights that the configuration gives.
+    /// A client with the credentials and TLS settings from `config`.
     pub fn of(at: String, config: Config) -> Self {
         Self {
             at,
@@ -45,7 +46,7 @@ impl Door {
         }
     }
 
-    /// One that tells everybody what it is asked for.
+    /// A client without credentials.
     pub(crate) fn open_to_all(at: String, trust: Option<Trust>) -> Self {
         Self {
             at,
@@ -84,7 +85,7 @@ impl Door {
         let plain = self.at.strip_prefix("http://").unwrap_or(&self.at);
         let at = plain.strip_prefix(HTTPS).unwrap_or(plain);
         let at = at.trim_end_matches('/');
-        // A change may take long: a node copies the Raft log before it votes.
+        // A change can be slow: a new meta node replicates the Raft log before it votes.
         let patience = match method {
             "GET" => PATIENCE,
             _ => ORDER_PATIENCE,

@@ -1,4 +1,4 @@
-//! Data cores of two nodes that tell each other parcels over loopback.
+//! Tests of the data cores of two nodes exchanging messages over loopback.
 
 use std::cell::Cell;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -18,7 +18,7 @@ use super::*;
 use crate::executor::rt;
 use crate::listener;
 
-/// A node with so many data cores, all on one executor.
+/// A node whose data cores all run on one executor.
 struct Node {
     local: Arc<Local>,
     cores: Vec<Parcels>,
@@ -26,7 +26,7 @@ struct Node {
     came: Vec<Vec<Came>>,
 }
 
-/// What came, without its weight.
+/// An arrival, without its payload.
 #[derive(Debug, PartialEq)]
 enum Came {
     Linked(Direction),
@@ -100,7 +100,7 @@ fn about(number: u64, content: Content) -> Box<Parcel> {
     })
 }
 
-/// A publisher with one long text.
+/// A publisher with one string of `bytes` bytes.
 fn publisher(bytes: usize) -> Arc<Publisher> {
     Arc::new(Publisher {
         register_id: RegisterId::new("id"),
@@ -128,7 +128,7 @@ fn put(number: u64, publisher: &Arc<Publisher>) -> Box<Parcel> {
     about(number, Content::ToData(content))
 }
 
-/// Both are linked by all cores of `one`.
+/// Waits until each core of `one` has linked to `other` `times` times.
 async fn link(one: &RefCell<Node>, other: &RefCell<Node>, times: usize) {
     until(|| {
         let (mut one, mut other) = (one.borrow_mut(), other.borrow_mut());
@@ -217,7 +217,7 @@ fn what_a_former_link_still_brings_is_dropped_once_a_newer_one_has_come() {
     inbox.leave_former(&hello);
     assert!(inbox.is_newest(&peer, 5));
 
-    // The first of them ended before anything was said over it.
+    // The first of these two links ends before it delivers anything.
     inbox.leave_former(&hello);
     inbox.leave_former(&hello);
 
@@ -329,7 +329,7 @@ fn who_takes_nothing_up_for_five_seconds_loses_nothing_and_holds_little() {
     });
 }
 
-/// Says what nobody can read.
+/// Sends undecodable stream data.
 struct Rubbish(Cell<bool>);
 
 impl Service for Rubbish {

@@ -1,4 +1,4 @@
-//! Nodes that speak TLS with each other, and some that do not.
+//! Tests of links with TLS, and of mixed clusters.
 
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::tls::{Credentials, Files, LinkTls};
 
-/// An authority of nodes, and what it signed, in a folder.
+/// A certificate authority for nodes, with a directory for the files it signs.
 struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
     folder: TempDir,
@@ -33,7 +33,7 @@ impl Authority {
         file
     }
 
-    /// What a node with a certificate for `name` demands.
+    /// The TLS settings of a node with a certificate for `name`.
     fn tls(&self, name: &str, is_required: bool) -> LinkTls {
         let mut params = CertificateParams::new([name.to_owned()]).expect("a name");
         params.extended_key_usages = vec![
@@ -74,7 +74,7 @@ fn two_nodes_of_one_authority_speak_tls_and_a_third_hears_nothing_of_it() {
         one.reaches(2).await;
         other.reaches(1).await;
         until(|| are_sealed(&one).len() + are_sealed(&other).len() == 2).await;
-        // More than TLS takes at once, both ways.
+        // More than TLS accepts in one write, in both directions.
         let large = vec![7; 3 << 20];
 
         let there = one.links.ask(NodeId(2), ECHO, &large, SOON).await;
@@ -109,7 +109,7 @@ fn while_a_cluster_changes_to_tls_nodes_that_have_none_yet_stay_in_it() {
         until(|| former.local.register().counts().refused_by_peer["tls"] >= 1).await;
         until(|| former.refused(Reason::Tls) >= 2).await;
 
-        // Who has dialled knows of a link a little before the other side.
+        // The dialer sees a link slightly before the other side does.
         until(|| are_sealed(&former) == [false, false]).await;
 
         assert!(!former.links.is_up(NodeId(4)) && !strict.links.is_up(NodeId(3)));

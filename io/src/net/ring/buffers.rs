@@ -26,7 +26,8 @@ pub(super) struct SharedBuffers {
 }
 
 impl SharedBuffers {
-    /// `count` buffers, all of them the kernel's. Must outlive the ring it is registered with.
+    /// Allocates `count` buffers and provides them all to the kernel. The result must outlive the
+    /// ring.
     pub(super) fn register(
         submitter: &Submitter<'_>,
         count: u16,
@@ -68,7 +69,7 @@ impl SharedBuffers {
         unsafe { std::slice::from_raw_parts(self.memory.start().add(start), chunk.len) }
     }
 
-    /// Keeps the memory for ever: the kernel may still write to it.
+    /// Leaks the memory, because the kernel may still write to it.
     pub(super) fn leak(&mut self) {
         self.entries.leak();
         self.memory.leak();
@@ -80,7 +81,8 @@ impl SharedBuffers {
         let place = usize::from(self.tail & (self.count - 1));
         let address = self.memory.start() as u64 + u64::from(buffer) * u64::from(self.buffer_bytes);
         let first = self.entries.start().cast::<BufRingEntry>();
-        // SAFETY: `place` is inside the mapping; the kernel reads an entry only after the tail below has passed it.
+        // SAFETY: `index` is inside the mapping, and the kernel reads an entry only after the tail,
+        // stored below, has passed it.
         let entry = unsafe { &mut *first.add(place) };
         entry.set_addr(address);
         entry.set_len(self.buffer_bytes);

@@ -1,15 +1,16 @@
-//! What the ring was asked for, packed into the 64 bits that come back with the completion.
+//! Packs an operation's kind and connection into the 64 bits of user data that its completion
+//! returns.
 
 use crate::net::transport::Key;
 
-/// The end of an operation, or one more result of one that goes on.
+/// The result of an operation, or one result of a multishot operation.
 pub(super) struct Completion {
     pub(super) user_data: u64,
     pub(super) result: i32,
     pub(super) flags: u32,
 }
 
-/// What an operation is, in the top byte of its user data; slot and generation follow.
+/// The kind of an operation, in the top byte of its user data. The slot and generation follow.
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Operation {
@@ -21,7 +22,7 @@ pub(super) enum Operation {
 }
 
 impl Operation {
-    /// What the user data was made for.
+    /// Extracts the kind from user data.
     pub(super) fn of(user_data: u64) -> Option<Self> {
         [
             Self::Accept,
@@ -35,12 +36,12 @@ impl Operation {
     }
 }
 
-/// What a completion will carry back.
+/// Builds the user data of an operation.
 pub(super) fn user_data(operation: Operation, key: Key) -> u64 {
     (operation as u64) << 56 | u64::from(key.slot) << 32 | u64::from(key.generation)
 }
 
-/// Whose completion it is.
+/// Extracts the connection's key from user data.
 pub(super) fn key_of(user_data: u64) -> Key {
     Key {
         slot: (user_data >> 32) as u32 & 0x00ff_ffff,

@@ -1,4 +1,4 @@
-//! The two queues shared with the kernel: operations go in, completions come out, and none is lost when a queue is full.
+//! The submission and completion queues of a ring. Nothing is lost when either is full.
 
 use std::collections::VecDeque;
 use std::io;
@@ -13,7 +13,7 @@ use crate::net::transport::{Key, Trouble};
 use crate::runtime::Runtime;
 use crate::sys::build_ring;
 
-/// Calls after which the end of a ring no longer waits for the kernel.
+/// The most times that shutdown waits for the kernel.
 const FINISH_CALLS_MAX: usize = 1_000;
 
 /// A core's ring as two queues.
@@ -24,16 +24,16 @@ pub(super) struct Queues {
     completions: VecDeque<Completion>,
     /// Operations the kernel has not finished.
     under_way: usize,
-    /// Operations whose completions nobody waits for any more, though they never came.
+    /// Operations that were abandoned without a completion.
     lost: usize,
-    /// Completions that the kernel said it dropped, and whether that was not looked at yet.
+    /// The kernel's count of dropped completions. The flag below is set when it has grown.
     dropped: u32,
     has_dropped: bool,
     pub(super) trouble: Trouble,
 }
 
 impl Queues {
-    /// Empty queues that write to `bell` (an eventfd) once [`Self::prepare_sleep`] said so.
+    /// Creates queues that signal the given eventfd after [`Self::prepare_sleep`].
     pub(super) fn new(bell: BorrowedFd<'_>) -> io::Result<Self> {
         let Runtime::IoUring(sizes) = Runtime::current() else {
             return Err(io::Error::other(
@@ -55,7 +55,7 @@ impl Queues {
         })
     }
 
-    /// For what is registered once.
+    /// The submitter, for registering resources.
     pub(super) fn submitter(&self) -> Submitter<'_> {
         self.ring.submitter()
     }
@@ -64,25 +64,26 @@ impl Queues {
     pub(super) fn push(&mut self, entry: squeue::Entry) {
         self.under_way += 1;
         if !self.backlog.is_empty() || !self.try_push(&entry) {
-            // Bounded by the connections: each has a few operations under way.
+            // Bounded by the connections: each has a few operations in flight.
             self.backlog.push_back(entry);
         }
     }
 
     #[expect(unsafe_code, reason = "the kernel follows the entry's pointers")]
     fn try_push(&mut self, entry: &squeue::Entry) -> bool {
-        // SAFETY: the pointers of our entries go to boxed sendings and the boxed timer, which live until the completion, and
-        // descriptors are closed only after it.
+        // SAFETY: the entries point only to boxed send messages and the boxed timer, which live
+        // until the completion. Descriptors are closed only after it.
         unsafe { self.ring.submission().push(entry).is_ok() }
     }
 
-    /// Asks for the end of an operation; how it ended shows in its own completion.
+    /// Cancels an operation. Its own completion shows the outcome.
     pub(super) fn cancel(&mut self, operation: Operation, key: Key) {
         let entry = opcode::AsyncCancel::new(user_data(operation, key)).build();
         self.push(entry.user_data(user_data(Operation::Cancel, key)));
     }
 
-    /// Starts what was queued, and lets the kernel post what it has for us. No call if there is nothing of either.
+    /// Submits queued entries and lets the kernel post completions. Makes no system call if there
+    /// are neither.
     pub(super) fn enter(&mut self) {
         while let Some(entry) = self.backlog.front().cloned() {
             if self.try_push(&entry) {
@@ -104,13 +105,13 @@ impl Queues {
         if self.ring.submission().cq_overflow() {
             self.trouble.completion_overflows += 1;
         }
-        // Busy, interrupted or out of memory: the entries stay queued and go with the next call.
+        // On EBUSY, EINTR or ENOMEM the entries stay queued for the next call.
         let called = self.ring.submit().is_ok();
         self.trouble.failed_submits += u64::from(!called);
         called
     }
 
-    /// Takes up what is completed, as far as a turn takes.
+    /// Collects completions, up to the limit per turn.
     pub(super) fn poll(&mut self) {
         self.ring.completion().disable_eventfd();
         if self.ring.completion().is_empty() {
@@ -119,19 +120,20 @@ impl Queues {
         self.drain();
     }
 
-    /// Whether completions were dropped since the last time this was asked.
+    /// Whether completions were dropped since the last call.
     pub(super) fn has_lost(&mut self) -> bool {
         std::mem::take(&mut self.has_dropped)
     }
 
-    /// So many operations are not waited for any more.
+    /// Stops waiting for this many operations.
     pub(super) fn lose(&mut self, operations: usize) {
         self.under_way = self.under_way.saturating_sub(operations);
         self.lost += operations;
     }
 
     fn drain(&mut self) {
-        // The kernel keeps completions that find the queue full; it drops them only where it has no memory for that.
+        // The kernel keeps completions that overflow the queue, and drops them only when it is out
+        // of memory.
         let dropped = self.ring.completion().overflow();
         let more = dropped.wrapping_sub(std::mem::replace(&mut self.dropped, dropped));
         self.trouble.lost_completions += u64::from(more);
@@ -148,18 +150,19 @@ impl Queues {
         }
     }
 
-    /// The next completion that was taken up.
+    /// The next collected completion.
     pub(super) fn next(&mut self) -> Option<Completion> {
         self.completions.pop_front()
     }
 
-    /// Lets completions ring the bell from here on. False if there is one already.
+    /// Makes completions wake the core. Returns false if one is already waiting.
     pub(super) fn prepare_sleep(&mut self) -> bool {
         if !self.completions.is_empty() || !self.backlog.is_empty() {
             return false;
         }
         self.ring.completion().enable_eventfd();
-        // The kernel looks at that flag after it has posted; we look for what is posted after we set it.
+        // The kernel checks the flag after posting a completion, so check for completions after
+        // setting the flag.
         fence(Ordering::SeqCst);
         let submissions = self.ring.submission();
         let has_work = submissions.cq_overflow() || submissions.taskrun();
@@ -171,7 +174,7 @@ impl Queues {
         is_quiet
     }
 
-    /// Cancels everything. False if the kernel may still touch memory of ours.
+    /// Cancels all operations. Returns false if the kernel may still access their memory.
     pub(super) fn finish(&mut self) -> bool {
         self.under_way = self.under_way.saturating_sub(self.backlog.len());
         self.backlog.clear();
@@ -187,7 +190,7 @@ impl Queues {
                 .build()
                 .user_data(cancel),
         );
-        // A cancelled operation ends at once; the number only bounds what cannot happen.
+        // Cancelled operations end at once, so the limit is only a safeguard.
         for _ in 0..FINISH_CALLS_MAX {
             self.discard();
             self.enter();
@@ -200,7 +203,7 @@ impl Queues {
         self.under_way == 0 && self.lost == 0 && self.trouble.lost_completions == 0
     }
 
-    /// Closes connections that nobody will hear of.
+    /// Closes accepted sockets that will never be reported.
     fn discard(&mut self) {
         for completion in self.completions.drain(..) {
             if Operation::of(completion.user_data) == Some(Operation::Accept)

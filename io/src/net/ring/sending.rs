@@ -15,7 +15,7 @@ pub(super) struct Sending {
 }
 
 impl Sending {
-    /// One without a flight.
+    /// Creates one without data.
     pub(super) fn empty() -> Box<Self> {
         let nothing = libc::iovec {
             iov_base: ptr::null_mut(),
@@ -37,7 +37,8 @@ impl Sending {
         })
     }
 
-    /// Takes a flight in and makes the operation that sends its next parts. It points into this box until [`Self::unload`].
+    /// Takes ownership of a send and builds the operation for its next parts. The operation points
+    /// into this box until [`Self::unload`].
     pub(super) fn load(&mut self, flight: Box<Flight>, socket: types::Fd) -> squeue::Entry {
         let mut count = 0;
         flight.for_each_part(|part| {
@@ -47,7 +48,7 @@ impl Sending {
             };
             count += 1;
         });
-        // A box moves without its content, so the parts stay where they are.
+        // Moving a box does not move its contents, so the pointers stay valid.
         self.flight = Some(flight);
         let [first, ..] = self.parts;
         if let (1, Ok(len)) = (count, u32::try_from(first.iov_len)) {
@@ -62,7 +63,7 @@ impl Sending {
             .build()
     }
 
-    /// Gives the flight out, when the kernel is done with it.
+    /// Returns the send once the kernel is done with it.
     pub(super) fn unload(&mut self) -> Box<Flight> {
         self.flight
             .take()

@@ -1,5 +1,8 @@
-//! Whoever was told goes first, and so do other clients of this thread whom the same change reaches: to send an answer takes longer than all that
-//! was done for it. The first to have one gives its turns away until nobody joins it any more; the others wait for that.
+//! Delays a push's acknowledgement, so that the subscribers run first, as do other clients on this
+//! thread that receive the same change. Sending the acknowledgement takes longer than handling the
+//! push.
+//!
+//! The first client yields until no more clients join it, and the others wait for that.
 
 use std::cell::RefCell;
 use std::sync::{Arc, Weak};
@@ -9,18 +12,20 @@ use ::tokio::task::yield_now;
 use ::tokio::time::{Instant, timeout};
 use rollcall_core::limits;
 
-/// How many turns of its runtime a client alone gives to others: where nobody is busy, they take some microseconds. One more for each that waits.
+/// How often the first client yields, plus once per waiting client. On an idle runtime this takes
+/// microseconds.
 const TURNS_GIVEN: usize = 10;
 
 thread_local! {
-    /// Ends when the first answers.
+    /// The current round. It ends when the first client stops yielding.
     static ROUND: RefCell<Weak<watch::Sender<()>>> = const { RefCell::new(Weak::new()) };
 }
 
-/// Returns when it is time to answer.
+/// Returns when it is time to acknowledge.
 pub(super) async fn let_others_go_first() {
     match ROUND.with_borrow(|round| Some(round.upgrade()?.subscribe())) {
-        // The first may be of another runtime, which nobody drives.
+        // The timeout is needed because the first client may be on another runtime that is not
+        // being driven.
         Some(mut round) => drop(timeout(limits::CLIENT_COURTESY_MAX, round.changed()).await),
         None => give_turns().await,
     }

@@ -1,4 +1,4 @@
-//! The task behind a client: what the thread is to those of programs that wait.
+//! The background task of the async client, the counterpart of the blocking client's thread.
 
 use std::convert::Infallible;
 use std::future::{Future, poll_fn};
@@ -27,14 +27,14 @@ struct Driver {
     registry: Arc<Registry>,
 }
 
-/// Starts one in this runtime.
+/// Validates the settings and spawns the task on the current runtime.
 pub(super) fn start(settings: Settings) -> Result<Arc<Registry>, Error> {
     settings.check()?;
     let runtime = Handle::try_current().map_err(|_| {
         let text = "no tokio runtime is running: connect inside one, or use the blocking rollcall_client::Client";
         Error::Settings(text.to_owned())
     })?;
-    // The task says itself how it is woken.
+    // The task sets its own waker when it first runs.
     let registry = Registry::new(settings, Waker::noop().clone());
     let driver = Driver {
         registry: Arc::clone(&registry),
@@ -51,12 +51,12 @@ impl Driver {
             self.registry.disconnected(why);
             let pause = self.registry.state().servers.pause(random());
             let ended = self.until(|state| state.has_ended().then_some(()));
-            // Another server is tried in either case, unless nobody wants one.
+            // Either way, the loop tries another server if one is still needed.
             let _ = timeout(pause, ended).await;
         }
     }
 
-    /// Waits until there is something to tell a server, or all is over.
+    /// Waits until a server is needed. Returns false if the client has shut down.
     async fn is_wanted(&self) -> bool {
         self.until(|state| {
             if state.has_ended() {
@@ -68,7 +68,8 @@ impl Driver {
         .await
     }
 
-    /// Waits until there is an answer. Whoever changes the state wakes this task, from the first time on.
+    /// Waits until the closure returns a value. From the first call on, every state change wakes
+    /// this task.
     async fn until<T>(&self, look: impl Fn(&State) -> Option<T>) -> T {
         poll_fn(|context| {
             let mut state = self.registry.state();
@@ -78,7 +79,8 @@ impl Driver {
         .await
     }
 
-    /// On a thread of its own rather than one of the runtime's, whose end would wait for it.
+    /// Connects on a dedicated thread, because the runtime's shutdown would wait for one of its
+    /// own.
     async fn dial(&self) -> Result<Dialled, String> {
         let registry = Arc::clone(&self.registry);
         let (tell, told) = oneshot::channel();
@@ -88,7 +90,7 @@ impl Driver {
         told.await.map_err(|error| error.to_string())?
     }
 
-    /// Stays with a server for as long as it can. Tells why it cannot any longer.
+    /// Serves one connection until it ends, and returns the reason.
     async fn visit(&self, dialled: Dialled) -> Result<Infallible, String> {
         let stream = TcpStream::from_std(dialled.stream);
         let mut stream = stream.map_err(|error| error.to_string())?;
@@ -107,7 +109,7 @@ impl Driver {
                 Poll::Ready(conversation.speak(&mut Ready { stream, context }))
             })
             .await?;
-            // One that rings early costs less than one that is set anew with all that is heard.
+            // A timer that fires early is cheaper than resetting it after every read.
             let until = Instant::now() + rests;
             if alarm.is_elapsed() || until < alarm.deadline() {
                 alarm.as_mut().reset(until);
@@ -117,13 +119,14 @@ impl Driver {
     }
 }
 
-/// Hears what has come, without waiting for it. Says whether there may be more; if not, more wakes this task.
+/// Reads once without waiting. Returns whether there may be more. If not, new input wakes this
+/// task.
 fn hear(
     stream: &mut TcpStream,
     conversation: &mut Conversation,
     context: &mut Context<'_>,
 ) -> Poll<Result<bool, String>> {
-    // On the stack, which is in the cache: a buffer of its own is in none when one of many clients hears something.
+    // The stack is in the CPU cache. With many clients, a per-client buffer would not be.
     let mut buffer = [const { MaybeUninit::uninit() }; READ_BYTES];
     let mut buffer = ReadBuf::uninit(&mut buffer);
     let heard = match Pin::new(stream).poll_read(context, &mut buffer) {
@@ -134,7 +137,7 @@ fn hear(
     Poll::Ready(heard)
 }
 
-/// Waits until this task is woken: by the time, by users, or by the socket, which was found to have no more.
+/// Waits until the timer, a handle or the drained socket wakes this task.
 async fn woken(mut alarm: Pin<&mut Sleep>) {
     let mut is_woken = false;
     poll_fn(|context| {
@@ -148,7 +151,7 @@ async fn woken(mut alarm: Pin<&mut Sleep>) {
     .await;
 }
 
-/// A socket that has this task woken when it takes more.
+/// A non-blocking writer that wakes this task when the socket has room again.
 struct Ready<'a, 'b> {
     stream: &'a mut TcpStream,
     context: &'a mut Context<'b>,
@@ -181,7 +184,7 @@ mod tests {
     use super::super::Client;
     use super::*;
 
-    /// The numbers of the next frames that a client says.
+    /// The request ids of the client's next `count` frames.
     fn hear(socket: &mut net::TcpStream, count: usize) -> Vec<u32> {
         let (mut frame, mut numbers) = (Vec::new(), Vec::new());
         while numbers.len() < count {
@@ -196,7 +199,7 @@ mod tests {
         numbers
     }
 
-    /// Tells that so many provide `echo`, in a frame of that number.
+    /// Pushes a list of `number` providers of `echo`, with `number` as the request id.
     fn push(socket: &mut net::TcpStream, number: u32) {
         let prefix = Prefix {
             data_info_id: &DataInfoId::new("echo", "", ""),
@@ -241,7 +244,8 @@ mod tests {
         assert_eq!(first.map(|change| change.list.len()), Some(1));
         assert_eq!(answer, Err(io::ErrorKind::WouldBlock));
 
-        // What comes before the answer has gone is heard, and answered behind it.
+        // A push that arrives before the first acknowledgement is sent is handled, and acknowledged
+        // after it.
         push(&mut socket, 2);
         socket.set_nonblocking(false).expect("a socket");
         let second = runtime.block_on(subscriber.next());
