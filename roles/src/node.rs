@@ -1,4 +1,5 @@
-//! A node: all its ports are bound, then its cores start, then it answers; a signal ends it in order.
+//! Starts and stops a node: binds all ports, starts the cores, serves, and shuts down gracefully on
+//! a signal.
 
 mod admin_settings;
 pub(crate) mod control;
@@ -61,25 +62,25 @@ use crate::session::dns;
 use crate::session::http::is_plain;
 use cores::{Gates, start_cores};
 
-/// How long open HTTP requests may take once the node has ended.
+/// How long open HTTP requests may take at shutdown.
 const HTTP_PATIENCE: Duration = Duration::from_millis(500);
 
-/// What is to be done about a meta node that was lost when its cluster was begun anew.
+/// The error for a meta node that was left out when its cluster was recovered.
 const OUTLIVED: &str = "the cluster was recovered without this meta node (`rollcall meta recover`); restart it with an empty data directory to rejoin";
 
-/// Why a node did not start, or did not end in order.
+/// Why a node failed to start or to stop cleanly.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The host does not let it run; says what is wrong and what to do.
+    /// The node cannot run on this host. The text gives the problem and the remedy.
     #[error("{0}")]
     Unavailable(String),
-    /// A fault of the program.
+    /// A bug in the program.
     #[error("{0}")]
     Internal(String),
 }
 
 impl StartError {
-    /// The code to end with.
+    /// The exit code for this error.
     pub fn exit(&self) -> Exit {
         match self {
             Self::Unavailable(_) => Exit::Unavailable,
@@ -92,7 +93,7 @@ impl StartError {
     }
 }
 
-/// Runs a node until it is told to stop.
+/// Runs a node until it is stopped.
 pub fn run(config: Config) -> Result<(), StartError> {
     executor::prepare_process();
     let control = Ringer::new().map_err(StartError::unavailable)?;
@@ -107,7 +108,8 @@ pub fn run(config: Config) -> Result<(), StartError> {
     if !config.serves_clients() {
         ports.close_to_clients();
     }
-    // After binding: a predecessor's rings hold its ports, so by now they have released their locked memory too.
+    // After binding: a previous process's io_uring rings hold its ports, so they have released
+    // their locked memory too.
     let runtime =
         host::select_runtime(&config.node, seats.len()).map_err(StartError::unavailable)?;
 
@@ -121,15 +123,8 @@ pub fn run(config: Config) -> Result<(), StartError> {
         root: keys::root(&config.cluster, directory.path()).map_err(StartError::unavailable)?,
     };
     let mut plan = CorePlan::new(&config, runtime.host.transport, &ports, former);
-    let join = |listeners| {
-        cluster(
-            &config,
-            directory.path(),
-            &mut plan,
-            listeners,
-            ports.bolt[0],
-        )
-    };
+    let (data, bolt) = (directory.path(), ports.bolt[0]);
+    let join = |listeners| cluster(&config, data, &mut plan, listeners, bolt);
     let mut cluster = ports.links.map(join).transpose()?;
     let raft = cluster.as_mut().map(Cluster::start_raft);
     let raft = raft.transpose().map_err(StartError::Unavailable)?.flatten();
@@ -144,7 +139,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
     cores.extend(raft);
     let served = Served {
         gates,
-        facts: control::initial_facts(&config, plan.cores, ports.bolt[0], plan.local),
+        facts: control::initial_facts(&config, plan.cores, bolt, plan.local),
         config,
         bolt: ports.bolt,
         others: ports.others,
@@ -177,7 +172,7 @@ fn join_all(cores: Vec<RunningCore>) -> Result<(), StartError> {
     Ok(())
 }
 
-/// What this node is among others; the plan has its id from there.
+/// Prepares cluster mode, and puts the node's id and link identity into `plan`.
 fn cluster(
     config: &Config,
     data: &Path,
@@ -207,7 +202,7 @@ fn seats(config: &Config) -> Result<Vec<Seat>, StartError> {
     executor::plan_cores(Some(cores), &cpus).map_err(StartError::unavailable)
 }
 
-/// What operators set: of this node alone from here on, unless it is one of several.
+/// Opens the admin settings. Outside cluster mode they are marked as standalone.
 fn operators(
     config: &Config,
     directory: &DataDirectory,
@@ -241,17 +236,17 @@ fn journals(
     Ok(journals)
 }
 
-/// What this node starts with.
+/// The state that the node finds in its data directory.
 struct FormerLife {
     journals: Journals,
     operators: Arc<MetaState>,
-    /// The file of it is gone.
+    /// The admin settings file is missing from a directory that was used before.
     operators_lost: bool,
-    /// From which the secrets of keys are reckoned.
+    /// The secret from which the secrets of access keys are derived.
     root: Option<Secret>,
 }
 
-/// Says what is not as it should be in a data directory.
+/// Logs the problems of the data directory.
 fn tell_of(directory: &DataDirectory, operators_lost: bool) {
     let path = directory.path().display();
     if let Some(mode) = directory.is_open_to_others() {
@@ -263,13 +258,13 @@ fn tell_of(directory: &DataDirectory, operators_lost: bool) {
     }
 }
 
-/// What all data cores of a node have in common.
+/// The configuration that all data cores share.
 #[derive(Clone)]
 struct CorePlan {
     cores: u16,
     node: NodeId,
     incarnation: u64,
-    /// What it is to other nodes, if there are some.
+    /// The node's identity on peer links; `None` on a standalone node.
     local: Option<Arc<Local>>,
     seed: Seed,
     transport: TransportKind,
@@ -279,7 +274,7 @@ struct CorePlan {
     dns: dns::Rules,
     nacos_tls: Option<PortTls>,
     links_tls: Option<LinkTls>,
-    /// By what it knows other data centers.
+    /// The certificate authorities for other data centers.
     trust: Option<Trust>,
     setup: Setup,
 }
@@ -361,7 +356,7 @@ impl CorePlan {
     }
 }
 
-/// What the control executor serves with.
+/// Everything that the control executor needs to serve.
 struct Served {
     gates: Gates,
     facts: crate::admin::Facts,
@@ -369,20 +364,20 @@ struct Served {
     bolt: Vec<SocketAddr>,
     others: Vec<(&'static str, SocketAddr)>,
     http: Vec<(Role, Vec<HttpListener>)>,
-    /// The way to the core that answers clients over HTTP, if clients are served.
+    /// Hands HTTP connections to the core that serves the `/v1` API, if the node serves clients.
     to_clients: Option<Passage>,
     mesh: Mesh<Message>,
-    /// If it is one of several nodes.
+    /// `None` on a standalone node.
     cluster: Option<Cluster>,
     signals: signal::Signals,
     operators: Operators,
-    /// What they hold.
+    /// The content of the settings file.
     set: Arc<MetaState>,
     tls: Tls,
     root: Option<Secret>,
 }
 
-/// Serves until a signal ends it. Gives the cores that began meanwhile.
+/// Serves until a signal stops the node. Returns the Raft threads that were started meanwhile.
 async fn serve(served: Served, mut bell: Bell) -> Result<Vec<RunningCore>, StartError> {
     let Served {
         gates,
@@ -418,7 +413,7 @@ async fn serve(served: Served, mut bell: Bell) -> Result<Vec<RunningCore>, Start
     if let Some(member) = &member {
         control.set_member(Rc::clone(member));
     }
-    // Operators are answered before clients can be.
+    // The admin API is available before clients are served.
     let servers = serve_http(&config, root, &control, http, to_clients)?;
     let can_serve = match &member {
         Some(member) => member.in_step(&mut signals).await,

@@ -1,14 +1,15 @@
-//! A clock that may be wrong where only the clock gives versions: clients that hold higher ones ignore every push until it has passed them.
+//! Warns about an unreliable system clock. Without a journal, versions come from the clock alone,
+//! and clients that hold higher versions ignore every push until the clock passes them.
 
 use std::time::Duration;
 
 use rollcall_io::clock::Clock;
 use rollcall_io::host;
 
-/// Seconds since 1970 when this program was built.
+/// The build time of this binary, in seconds since the Unix epoch.
 const BUILT_AT: &str = env!("ROLLCALL_BUILT_AT");
 
-/// Why the clock of this host is not to be trusted, if it is not.
+/// Returns the reason if the system clock is unreliable.
 pub(crate) fn doubt(now: Duration, is_synchronised: Option<bool>) -> Option<&'static str> {
     let built_at = BUILT_AT.parse().map_or(Duration::ZERO, Duration::from_secs);
     if now < built_at {
@@ -17,7 +18,7 @@ pub(crate) fn doubt(now: Duration, is_synchronised: Option<bool>) -> Option<&'st
     (is_synchronised == Some(false)).then_some("the system clock is not synchronised")
 }
 
-/// Warns of a clock that is not to be trusted. For starts that know of no version that was given before.
+/// Logs a warning if the clock is unreliable. Called at a start that knows no earlier version.
 pub(crate) fn warn_of_doubts() {
     let now = Duration::from_millis(Clock::now().wall_ms);
     if let Some(why) = doubt(now, host::clock_is_synchronised()) {

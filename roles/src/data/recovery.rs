@@ -1,8 +1,9 @@
-//! A start on what former lives left: which journals are the truth, and what they hold.
+//! Finds the current journal at startup and replays it.
 //!
-//! Each core replays its own shard. If the number of cores has changed since, every core reads the journals of all and keeps what is
-//! its own; what it kept must be in a journal of its own before the old ones go, so all cores together begin an *era*, a directory of
-//! its own, and one file says which era is the truth.
+//! Each core replays its own shard. If the number of cores has changed, every core reads all shards
+//! and keeps its own services. Those must be in new journals before the old ones are deleted. So
+//! all cores start a new *generation* in a separate directory, and one file names the current
+//! generation.
 
 mod shard;
 #[cfg(test)]
@@ -26,43 +27,44 @@ use rollcall_io::host;
 
 use shard::{End, Reader, Reading};
 
-/// The directory of all eras, in the data directory.
+/// The directory of all generations, inside the data directory.
 pub(crate) const JOURNAL: &str = "journal";
-/// The file that says which era is the truth.
+/// The file that names the current generation.
 pub(crate) const CURRENT: &str = "current";
-/// The file beside that directory which says that there was one: all of it may be lost.
+/// The extension of the marker file next to the journal directory. It reveals a journal that was
+/// lost entirely.
 const BEGUN: &str = "begun";
-/// The file that says by which rule its services belong to cores.
+/// The file that records how services map to cores.
 const RULE: &str = "ring";
-/// Until a node belongs to a cluster.
+/// The cluster id in segment headers. Zero means that the journal is not tied to a cluster.
 pub(crate) const CLUSTER: u64 = 0;
 
 /// The journals of a node.
 #[derive(Clone, Debug)]
 pub(crate) struct Journals {
     root: PathBuf,
-    /// Where this life writes.
+    /// The generation that this process writes.
     era: u64,
     cores: u16,
-    /// Former lives have said that this era is the truth.
+    /// The `current` file already names this generation.
     is_current: bool,
-    /// Former lives were ready, and have said so.
+    /// The `current` file is valid, so a previous run finished its startup.
     was_begun: bool,
-    /// What former lives said is lost.
+    /// The `current` file is missing or damaged, and the generation was inferred.
     is_doubtful: bool,
-    /// Former lives kept a journal, and nothing of it is there.
+    /// A previous run had a journal, and all of it is missing.
     is_gone: bool,
-    /// Something could not be read.
+    /// A core found damage during replay.
     is_damaged: Arc<AtomicBool>,
-    /// The disk does not say that services belong to cores by the rule of this build.
+    /// The disk does not record this build's mapping of services to cores.
     rule_is_new: bool,
-    /// Where former lives wrote, if that was another era.
+    /// The generation to migrate from, if the journal must be rewritten.
     before: Option<Current>,
     durability: Durability,
     boot_id: [u8; 16],
 }
 
-/// Why what is on the disk cannot be taken over.
+/// Why the journal cannot be recovered.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RecoveryError {
     #[error("{0}")]
@@ -71,10 +73,10 @@ pub(crate) enum RecoveryError {
     Manifest(PathBuf, ManifestError),
     #[error("{0}: {1}")]
     Segment(PathBuf, HeaderError),
-    /// Reading a directory or a small file.
+    /// A directory or a small file cannot be accessed.
     #[error("{0}: {1}")]
     Unreadable(PathBuf, io::Error),
-    /// What this file said is not known, and without it older or shorter lists might be shown.
+    /// The content of this file is lost. Without it, clients could receive older or shorter lists.
     #[error(
         "{file}: {why}; restore the file from a copy that is as recent as the rest of the journal, or move {journal} away to start without a \
          journal (subscribers then see only publishers that have reconnected); `rollcall journal {}` shows what is readable",
@@ -83,21 +85,21 @@ pub(crate) enum RecoveryError {
     Lost {
         file: PathBuf,
         why: String,
-        /// The directory of all eras.
+        /// The directory of all generations.
         journal: PathBuf,
     },
 }
 
-/// What one shard begins with.
+/// The recovered state of one shard.
 pub(crate) struct Recovered {
     pub(crate) former: Former,
     pub(crate) replayed: Replayed,
-    /// Stretches of the journal that could not be read.
+    /// The number of journal regions that could not be read.
     pub(crate) damages: u64,
 }
 
 impl Journals {
-    /// Finds out which era is the truth. Nothing is changed.
+    /// Determines the current generation. Changes nothing on disk.
     pub(crate) fn find(
         data_dir: &Path,
         cores: u16,
@@ -105,7 +107,7 @@ impl Journals {
     ) -> Result<Self, RecoveryError> {
         let root = data_dir.join(JOURNAL);
         let (is_said, current) = match durability {
-            // What is there counts for nothing, and will be removed.
+            // An existing journal is ignored, and removed later.
             Durability::Off => (false, None),
             _ => match said(&root)? {
                 Ok(said) => (true, Some(said)),
@@ -145,22 +147,23 @@ impl Journals {
         })
     }
 
-    /// How sure a restart finds everything.
+    /// When journal writes are fsynced.
     pub(crate) fn durability(&self) -> Durability {
         self.durability
     }
 
-    /// How many shards there are.
+    /// The number of shards.
     pub(crate) fn cores(&self) -> u16 {
         self.cores
     }
 
-    /// Which start of the machine this is.
+    /// The kernel's id of the current boot.
     pub(crate) fn boot_id(&self) -> [u8; 16] {
         self.boot_id
     }
 
-    /// Where everything is written anew, nothing may be there: an earlier start that did so may have been killed.
+    /// Clears the target directory of a migration. An earlier migration may have been killed
+    /// halfway.
     pub(crate) fn make_room(&self) -> Result<(), RecoveryError> {
         if !self.must_move() {
             return Ok(());
@@ -172,23 +175,24 @@ impl Journals {
         }
     }
 
-    /// Whether what former lives left belongs to another number of cores.
+    /// Whether the journal must be rewritten for another number of cores or another mapping.
     pub(crate) fn must_move(&self) -> bool {
         self.before.is_some()
     }
 
-    /// Where this core writes.
+    /// The directory that this core writes to.
     pub(crate) fn path_of(&self, core: CoreId) -> PathBuf {
         self.path_in(self.era, core)
     }
 
-    /// All cores have what is theirs: from here on their era is the truth, and older ones go.
+    /// Makes this generation the current one and removes the others. Called when all cores have
+    /// recovered their services.
     pub(crate) fn begin_era(&self) -> Result<(), RecoveryError> {
         if self.durability == Durability::Off {
             self.remove_outdated();
             return Ok(());
         }
-        // What is said already needs no room on a disk that may have none.
+        // Skipping a needless write lets the node start on a full disk.
         if !self.is_current {
             let Self { era, cores, .. } = *self;
             let current = Current { era, cores };
@@ -199,7 +203,8 @@ impl Journals {
         self.remove_other_eras()
     }
 
-    /// Leaves a word outside of the journal, for whoever finds that it is gone.
+    /// Writes a marker outside the journal directory, so that a later start can detect a missing
+    /// journal.
     fn say_begun(&self) {
         let file = self.root.with_extension(BEGUN);
         if !file.exists()
@@ -209,7 +214,8 @@ impl Journals {
         }
     }
 
-    /// After the era, which counts: without that a start would take over under this rule what was written under another.
+    /// Records the mapping. This must follow the write of `current`, or a start after a crash would
+    /// read the old generation with the new mapping.
     fn say_rule(&self) {
         if !self.rule_is_new {
             return;
@@ -220,16 +226,17 @@ impl Journals {
         }
     }
 
-    /// Whether there was a life before this one of which something is known.
+    /// Whether a journal of a previous run exists.
     pub(crate) fn has_former(&self) -> bool {
         self.is_current || self.before.is_some()
     }
 
-    /// Behind a life that writes nothing down, what former ones wrote is older than what subscribers were shown by it.
+    /// Removes the journal when journaling is off, because it becomes older than what subscribers
+    /// have received.
     fn remove_outdated(&self) {
         let journal = self.root.display();
         let outdated = self.root.with_extension("outdated");
-        // All of it goes at once: half of a journal would be refused as damaged.
+        // The rename removes everything atomically. Half a journal would be refused as damaged.
         let removed = remove_if_there(&outdated)
             .and_then(|_| if_there(fs::remove_file(self.root.with_extension(BEGUN))))
             .and_then(|_| if_there(fs::rename(&self.root, &outdated)))
@@ -263,7 +270,8 @@ impl Journals {
         Ok(())
     }
 
-    /// Reads what this core begins with. Blocks. Torn tails are cut, files that nobody names removed.
+    /// Replays the journal for this core. Blocks. Truncates torn tails and removes unreferenced
+    /// files.
     pub(crate) fn recover(
         &self,
         core: CoreId,
@@ -305,7 +313,7 @@ impl Journals {
                 Some(end.boot_id.unwrap_or_default())
             }
         };
-        // Of several shards that of another start of the machine counts.
+        // If the shards differ, a boot id other than the current one wins.
         let boots = ends.iter().filter_map(written_in);
         former.boot_id = boots.max_by_key(|boot_id| *boot_id != self.boot_id);
         let mut damages = reading.damages;
@@ -323,7 +331,7 @@ impl Journals {
                 "ignoring journaled services that belong to another core"
             );
         }
-        // A first start that was killed has said nothing either, and shown nothing.
+        // A first start that was killed also lacks `current`, but it pushed nothing to clients.
         let is_lost = self.is_gone || self.is_doubtful && !replayed.services.is_empty();
         damages += u64::from(is_lost);
         former.has_gap |= is_lost;
@@ -340,20 +348,20 @@ impl Journals {
     }
 }
 
-/// The rule by which services belong to cores, as its file says it.
+/// The mapping of services to cores, as it is written to its file.
 fn rule() -> String {
     format!("{:016x}\n", slots::rule())
 }
 
-/// Whether the disk says that the rule is this build's. One that says nothing was left by a build from before there were slots, or by a first
-/// start that was killed.
+/// Whether the disk records this build's mapping. The file is missing after a build without slots,
+/// or after a first start that was killed.
 fn is_rule_said(root: &Path) -> Result<bool, RecoveryError> {
     let path = root.join(RULE);
     let said = read_if_there(&path).map_err(|error| RecoveryError::Unreadable(path, error))?;
     Ok(said.is_some_and(|said| said == rule().as_bytes()))
 }
 
-/// What the file says that says which era is the truth; or why it does not.
+/// Reads the `current` file. The inner error is the reason why it is missing or damaged.
 fn said(root: &Path) -> Result<Result<Current, String>, RecoveryError> {
     let path = root.join(CURRENT);
     let read = read_if_there(&path);
@@ -367,7 +375,8 @@ fn said(root: &Path) -> Result<Result<Current, String>, RecoveryError> {
     }
 }
 
-/// What is the truth if no file says it: nothing, or the only era that is there. Of several, one was being replaced by the other.
+/// Infers the current generation without the `current` file: none, or the only one on disk. Several
+/// generations are an error, because one was replacing the other.
 fn unsaid(root: &Path, why: &str) -> Result<Option<Current>, RecoveryError> {
     let file = root.join(CURRENT);
     let lost = |and: &str| {
@@ -386,7 +395,7 @@ fn unsaid(root: &Path, why: &str) -> Result<Option<Current>, RecoveryError> {
                 tracing::warn!(target: "rollcall::recovery", file = %file.display(), why, era, cores, "cannot read which journal generation is current; using the only one");
                 Ok(Some(Current { era, cores }))
             }
-            // The very first start was killed.
+            // The first start was killed.
             None if era == 0 => Ok(None),
             None => lost("and the only journal generation is empty"),
         },
@@ -398,12 +407,12 @@ fn eras(path: &Path) -> Result<Vec<u64>, RecoveryError> {
     numbered(path).map_err(|error| RecoveryError::Unreadable(path.to_owned(), error))
 }
 
-/// Removes a directory with all in it; whether there was one.
+/// Removes a directory tree. Returns whether it existed.
 fn remove_if_there(path: &Path) -> io::Result<bool> {
     if_there(fs::remove_dir_all(path))
 }
 
-/// Whether something was there for what was done.
+/// Maps success to `true` and "not found" to `false`.
 fn if_there(done: io::Result<()>) -> io::Result<bool> {
     match done {
         Ok(()) => Ok(true),
@@ -412,7 +421,7 @@ fn if_there(done: io::Result<()>) -> io::Result<bool> {
     }
 }
 
-/// The directories with numbers for names, in order: eras, or the shards of one.
+/// The numeric names in a directory, sorted: the generations, or the shards of one generation.
 pub(crate) fn numbered(path: &Path) -> io::Result<Vec<u64>> {
     let entries = match fs::read_dir(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),

@@ -1,6 +1,7 @@
-//! Files of redb as a node keeps them: made whole or not at all, with a format that they say themselves, checked when they are opened.
+//! Opens the redb files of a node. A file is created atomically, records its format version, and is
+//! checked when it is opened.
 //!
-//! redb syncs each change, is whole after any crash and finds damage by itself. Every call blocks.
+//! redb syncs every change, survives any crash and detects damage itself. Every call blocks.
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions};
@@ -13,74 +14,72 @@ use redb::{Builder, Database, ReadableDatabase, TableDefinition, WriteTransactio
 use rollcall_io::file::refuse_irregular;
 use serde::de::DeserializeOwned;
 
-/// What a file says about itself, and whatever there is one of.
+/// The table for the file's metadata and other single values.
 pub(crate) const ABOUT: TableDefinition<&str, &[u8]> = TableDefinition::new("about");
-/// The key of the format.
+/// The key of the format version.
 pub(crate) const FORMAT_KEY: &str = "format";
-/// How long a start waits for the file: the kernel lets go of a killed process's locks one after the other.
+/// How long a start waits for the file lock. The kernel releases a killed process's locks one by
+/// one.
 const RELEASE_PATIENCE: Duration = Duration::from_millis(500);
-/// How often it looks.
+/// How often the lock is retried.
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// One kind of file.
+/// Describes one kind of database file.
 #[derive(Debug)]
 pub(crate) struct Kind {
-    /// Its name in the data directory.
+    /// The file name in the data directory.
     pub(crate) file: &'static str,
-    /// How its content is written.
+    /// The format version that this build writes.
     pub(crate) format: u32,
-    /// From this form on it is read.
+    /// The oldest format version that this build reads.
     pub(crate) oldest_format: u32,
-    /// Memory for its pages.
+    /// The size of the page cache.
     pub(crate) cache_bytes: usize,
-    /// What it holds, and what an operator may do if that is damaged.
+    /// Text for operators: what the file holds, and what to do if it is damaged.
     pub(crate) remedy: &'static str,
 }
 
-/// A file that is open.
+/// An open database file.
 pub(crate) struct Opened {
-    /// Where it is.
     pub(crate) path: PathBuf,
-    /// Its content.
     pub(crate) database: Database,
-    /// There was no such file.
+    /// The file was just created.
     pub(crate) is_new: bool,
-    /// How its content is written.
+    /// The file's format version.
     pub(crate) format: u32,
 }
 
-/// Why it cannot be read.
+/// Why a database file cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OpenError {
-    /// The file system says no.
+    /// A file system error, or another process holds the file.
     #[error("{0}: {1}; make sure that this user can read and write the file")]
     File(PathBuf, redb::Error),
-    /// What is there was not written by us, or not to its end, or has changed since.
+    /// The file is foreign, incomplete or corrupted.
     #[error("{path}: damaged: {what}; {remedy}")]
     Damaged {
-        /// Where.
         path: PathBuf,
         /// What is wrong.
         what: String,
         /// What to do.
         remedy: &'static str,
     },
-    /// Another version of this program wrote it.
+    /// The file has a format version that this build does not read.
     #[error(
         "{path}: file format {found} is not supported (this version uses format {known}); start the version that wrote it"
     )]
     Format {
-        /// Where.
         path: PathBuf,
-        /// What it says.
+        /// The file's format version.
         found: u32,
-        /// What this version writes.
+        /// The format version that this build writes.
         known: u32,
     },
 }
 
 impl Kind {
-    /// Opens the file in this directory. If it is not there it is made, with the tables and content that `prepare` gives it.
+    /// Opens the file in `directory`. A missing file is created, and `prepare` adds its tables and
+    /// initial content.
     pub(crate) fn open(
         &self,
         directory: &Path,
@@ -103,7 +102,7 @@ impl Kind {
         })
     }
 
-    /// Opens the file at this path as it is.
+    /// Opens an existing file without checking its format.
     pub(crate) fn reopen(&self, path: &Path) -> Result<Database, redb::Error> {
         Ok(self.builder().open(path)?)
     }
@@ -111,12 +110,12 @@ impl Kind {
     fn builder(&self) -> Builder {
         let mut builder = Database::builder();
         builder.set_cache_size(self.cache_bytes);
-        // Without it damage may end the process rather than be an error.
+        // Without this check, damage may cause a panic instead of an error.
         builder.set_check_integrity_on_open(true);
         builder
     }
 
-    /// Something in the file is not what was written there.
+    /// The error for a damaged file.
     pub(crate) fn damaged(&self, path: &Path, what: impl fmt::Display) -> OpenError {
         OpenError::Damaged {
             path: path.to_owned(),
@@ -125,7 +124,7 @@ impl Kind {
         }
     }
 
-    /// What an error means for the operator.
+    /// Classifies a redb error as a file system problem or as damage.
     pub(crate) fn told(&self, path: &Path, error: redb::Error) -> OpenError {
         match error {
             redb::Error::DatabaseAlreadyOpen => OpenError::File(path.to_owned(), error),
@@ -136,7 +135,8 @@ impl Kind {
         }
     }
 
-    /// Makes the file under another name first: one that is not whole never has this name, and an empty one is damage.
+    /// Creates the file under a temporary name first. An incomplete file then never has the final
+    /// name, and an empty file is damage.
     fn make(
         &self,
         path: &Path,
@@ -185,31 +185,32 @@ impl Kind {
     }
 }
 
-/// Begins a change. Each is on the medium before the file says that it is the last: with one phase less, a last change that was damaged
-/// later is taken for one that was never finished, and what somebody was told is gone without a word.
+/// Begins a write transaction with two-phase commit, which syncs the data before it marks the
+/// commit as the latest. With one phase, redb would take a later damaged commit for an unfinished
+/// one and silently drop an acknowledged change.
 pub(crate) fn begin(database: &Database) -> Result<WriteTransaction, redb::Error> {
     let mut write = database.begin_write()?;
     write.set_two_phase_commit(true);
     Ok(write)
 }
 
-/// What is written under this key of [`ABOUT`].
+/// Reads a value of the [`METADATA`] table.
 pub(crate) fn about(database: &Database, key: &str) -> Result<Option<Vec<u8>>, redb::Error> {
     let about = database.begin_read()?.open_table(ABOUT)?;
     Ok(about.get(key)?.map(|bytes| bytes.value().to_vec()))
 }
 
-/// A value in the form in which files hold it.
+/// Serializes a value with bincode.
 pub(crate) fn encode<T: serde::Serialize>(value: &T) -> Vec<u8> {
     bincode::serialize(value).expect("strings, numbers and lists always serialize")
 }
 
-/// A value that a file holds.
+/// Deserializes a value with bincode.
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     bincode::deserialize(bytes).ok()
 }
 
-/// Tries again while another process has the file.
+/// Retries while another process holds the file.
 fn patiently(attempt: impl Fn() -> Result<Database, redb::Error>) -> Result<Database, redb::Error> {
     let started = Instant::now();
     loop {

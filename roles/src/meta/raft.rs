@@ -1,7 +1,7 @@
-//! The meta role: what the nodes of a cluster hold alike, kept by Raft on the meta nodes.
+//! Raft on the meta nodes, which replicates the state that all nodes of a cluster share.
 //!
-//! Nothing of it runs in a node that is alone. Outside this folder nobody knows openraft: a machine proposes and is told by
-//! `rollcall_core::meta::consensus`.
+//! A standalone node runs none of this. openraft is confined to this folder: other code proposes
+//! commands and receives events through the types of `rollcall_core::meta::consensus`.
 
 mod arriving;
 mod boot;

@@ -1,7 +1,8 @@
-//! What operators set, on disk: it is there before they are told so, and after every restart.
+//! Stores the admin settings on disk. A standalone node acknowledges a change only after it is
+//! stored.
 //!
-//! A log of commands behind the state before them, in one file. When the log has outgrown the state, the state after it takes the place of
-//! both.
+//! One file holds a state and a log of the commands after it. When the log outgrows the state, the
+//! resulting state replaces both.
 
 use std::path::{Path, PathBuf};
 
@@ -13,51 +14,52 @@ use crate::meta::database::{
     ABOUT, FORMAT_KEY, Kind, OpenError, Opened, about, begin, decode, encode,
 };
 
-/// The file of one node.
+/// The name and format of the file.
 const KIND: Kind = Kind {
     file: "operators.redb",
-    // The version of commands and of the state. Raised with every change of `MetaCommand` and `MetaState`.
+    // Increase this whenever `MetaCommand` or `MetaState` changes.
     format: 2,
-    // All its commands are in this one, and its state ends before the applications that are off.
+    // Format 1 has a subset of the commands, and its state lacks the last field, the disabled
+    // applications.
     oldest_format: FORMAT_BEFORE,
-    // It is read once and then written a little at a time.
+    // The file is read once, and writes are small.
     cache_bytes: 1 << 20,
     remedy: "the file holds the admin settings (persistent data, switches, blacklist, disabled clients); restore it from a backup, or move it \
              away to start without them",
 };
 const FORMAT_BEFORE: u32 = 1;
 const COMMANDS: TableDefinition<u64, &[u8]> = TableDefinition::new("commands");
-/// The key of the state in what the file says about itself.
+/// The key of the state in the metadata table.
 const STATE_KEY: &str = "state";
-/// The key of the cluster whose state it is; without it, it is that of a node alone.
+/// The key of the id of the cluster that the state belongs to. A standalone node has none.
 const CLUSTER_KEY: &str = "cluster";
-/// Where it is kept if the state of a cluster takes its place.
+/// The extension of the backup that is made before a cluster's state replaces the standalone state.
 const ASIDE: &str = "alone.redb";
-/// A log shorter than this is kept, however small the state is.
+/// A log below this size is not compacted, however small the state is.
 const LOG_BYTES_MIN: usize = 1 << 20;
 
-/// The file of one node. Every call blocks.
+/// The open settings file. Every call blocks.
 #[derive(Debug)]
 pub(crate) struct Operators {
     path: PathBuf,
-    /// `None` after a failure, until the next command opens it again.
+    /// `None` after a failure, until the next write reopens the file.
     database: Option<Database>,
     next: u64,
     log_bytes: usize,
     state_bytes: usize,
-    /// There was no such file.
+    /// The file was just created.
     is_new: bool,
-    /// The cluster whose state it is, unless it is that of a node alone.
+    /// The cluster that the state belongs to; `None` for a standalone node.
     cluster: Option<ClusterId>,
 }
 
-/// A command that is not on disk. The registry goes on with what was set before.
+/// A change that could not be saved. The previous settings stay in effect.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct NotStored(String);
 
 impl Operators {
-    /// Opens the file in this directory, which is made if it is not there, and says what it holds.
+    /// Opens or creates the file in `directory` and returns its state.
     pub(crate) fn open(directory: &Path) -> Result<(Self, MetaState), OpenError> {
         let opened = KIND.open(directory, |write| {
             write.open_table(COMMANDS)?;
@@ -89,17 +91,17 @@ impl Operators {
         Ok((operators, state))
     }
 
-    /// Whether the file was made by this start.
+    /// Whether this start created the file.
     pub(crate) fn is_new(&self) -> bool {
         self.is_new
     }
 
-    /// The cluster whose state it is, unless it is that of a node alone.
+    /// The cluster that the state belongs to; `None` for a standalone node.
     pub(crate) fn cluster(&self) -> Option<ClusterId> {
         self.cluster
     }
 
-    /// Writes a state as a whole, which is that of this cluster, or of a node alone.
+    /// Replaces the whole state and the cluster that it belongs to.
     pub(crate) fn replace(
         &mut self,
         state: &MetaState,
@@ -114,7 +116,7 @@ impl Operators {
         self.is_written(written)
     }
 
-    /// Keeps a copy of the file beside it, as what it holds is about to be replaced. Says where.
+    /// Copies the file before its content is replaced, and returns the path of the copy.
     pub(crate) fn set_aside(&self) -> std::io::Result<PathBuf> {
         let aside = self.path.with_extension(ASIDE);
         std::fs::copy(&self.path, &aside)?;
@@ -142,7 +144,7 @@ impl Operators {
         Ok(state)
     }
 
-    /// Writes a command that leads to the state `after`; it is on the medium then.
+    /// Durably writes a command. `after` is the state that results from it.
     pub(crate) fn record(
         &mut self,
         command: &MetaCommand,
@@ -150,7 +152,7 @@ impl Operators {
     ) -> Result<(), NotStored> {
         let written = match self.database.take() {
             Some(database) => self.write(database, command, after),
-            // Whether the command that failed is in the file is not known: the state as a whole takes the place of both.
+            // The failed command may or may not be in the file, so write the whole state.
             None => KIND
                 .reopen(&self.path)
                 .and_then(|database| self.write_state(database, after)),
@@ -212,7 +214,7 @@ impl Operators {
     }
 }
 
-/// What the file holds, as it is written there.
+/// The undecoded content of the file.
 struct Held {
     state: Option<Vec<u8>>,
     cluster: Option<Vec<u8>>,
@@ -234,7 +236,7 @@ fn read(database: &Database) -> Result<Held, redb::Error> {
 
 fn decode_state(format: u32, bytes: &[u8]) -> Option<MetaState> {
     if format == FORMAT_BEFORE {
-        // The map that came to it, with nothing in it.
+        // Append the empty map that format 2 added.
         return decode(&[bytes, &0_u64.to_le_bytes()].concat());
     }
     decode(bytes)

@@ -23,39 +23,40 @@ use crate::session::dns::Dns;
 use crate::session::federation::Centers;
 use crate::session::permissions::Rights;
 
-/// How often a start looks for signals while its cores read their journals.
+/// How often startup checks for signals while the cores replay their journals.
 const LOOK_FOR_SIGNALS: Duration = Duration::from_millis(100);
-/// For so long from each word on the service manager waits for a start that goes on.
+/// How far each notification extends systemd's startup timeout.
 const EXTENDED_BY: Duration = Duration::from_secs(60);
 
-/// What a core says when it could serve: whether it goes on with all that its former life was shown to have.
+/// A core's startup result: whether it recovered everything that its previous incarnation made
+/// visible.
 type Ready = Result<bool, StartError>;
 
-/// A core's way to the start: what it says when it could serve, and what it waits for then.
+/// The channels on which a core reports that it is ready, and waits for permission to serve.
 struct Starting {
     ready: mpsc::SyncSender<Ready>,
     go: mpsc::Receiver<()>,
 }
 
-/// Where cores wait that could serve.
+/// Holds back the ready cores until the whole node is ready.
 pub(super) struct Gates {
     cores: Vec<mpsc::SyncSender<()>>,
-    /// All of them go on with what their former lives had.
+    /// All cores recovered their full state.
     pub(super) remember: bool,
 }
 
 impl Gates {
-    /// Lets all of them serve.
+    /// Lets all cores serve.
     pub(super) fn open(self) {
         for gate in self.cores {
-            // A core that has ended meanwhile has ended the process.
+            // A core that has failed since then ends the process.
             let _ = gate.send(());
         }
     }
 }
 
-/// Starts every core, and waits until each has its journal and its sockets. Nothing if a signal ends the start:
-/// what the cores read so far ends with the process, and the next start reads it again.
+/// Starts every core and waits until each has its journal and its sockets. Returns `None` if a
+/// signal interrupts; the next start then replays the journals again.
 pub(super) fn start_cores(
     plan: &CorePlan,
     seats: Vec<Seat>,
@@ -95,7 +96,8 @@ pub(super) fn start_cores(
     Ok(Some((cores, cores_wait)))
 }
 
-/// Waits for the word of one more core, and has the service manager, which was `told` to then, wait as long. Nothing if a signal ends the start.
+/// Waits for the result of one more core, and keeps extending systemd's startup timeout, last
+/// extended at `notified_at`. Returns `None` if a signal interrupts.
 fn wait_for_one(
     readiness: &mpsc::Receiver<Ready>,
     signals: &mut signal::Signals,
@@ -129,7 +131,7 @@ async fn run_core(
     mut bell: Bell,
 ) {
     let Starting { ready, go } = starting;
-    // Sending fails only if another core has failed and the start is over.
+    // Sending fails only if another core has failed and startup is over.
     match open_core(plan, &seat, listeners, mesh, &mut bell).await {
         Ok(driver) => {
             let _ = ready.send(Ok(driver.is_fully_recovered()));
@@ -142,7 +144,7 @@ async fn run_core(
     }
 }
 
-/// Recovers a core's journal and opens all its listeners. A listener that fails is a failed start.
+/// Recovers a core's journal and opens all its listeners. Startup fails if a listener fails.
 async fn open_core(
     plan: CorePlan,
     seat: &Seat,

@@ -1,4 +1,4 @@
-//! This node as one of several: its id, its door, the links that it keeps, its place among the members.
+//! Cluster mode: the node's id, its peer listener and links, and its membership.
 
 mod clients;
 mod facts;
@@ -40,20 +40,20 @@ use following::Follower;
 use member::{MemberOptions, Source};
 use service::Desk;
 
-/// What a node needs to be one of several, before it speaks to anybody.
+/// The cluster configuration of a node that has not contacted its peers yet.
 pub(crate) struct Cluster {
     local: Arc<Local>,
-    /// How it runs meta, if it does.
+    /// Used if the node is, or becomes, a meta node.
     raft_plan: RaftPlan,
     runs_meta: bool,
     door: Vec<TcpListener>,
     zone: String,
     weight: u16,
     copies: usize,
-    /// How long others have too few clients before some of this node's are asked to move.
+    /// How long other nodes must have too few clients before this node sheds some.
     balance_after: Duration,
     raft: Option<RaftPort>,
-    /// The cores go on with all that their former lives had.
+    /// The cores recovered the full state of the previous incarnation.
     pub(crate) remembers: bool,
 }
 
@@ -68,7 +68,7 @@ pub(crate) struct ClusterEndpoints {
 }
 
 impl Cluster {
-    /// The node that the configuration and its data directory make, in this life of it.
+    /// Builds this incarnation's identity from the configuration and the data directory.
     pub(crate) fn new(
         config: &Config,
         directory: &Path,
@@ -89,7 +89,7 @@ impl Cluster {
             warn_of_loopback(config, told);
         }
         let own = cluster.own();
-        // Operators may have made it a meta node while it ran.
+        // An operator may have made it a meta node at runtime.
         let runs_meta = own.is_some() || RaftFile::is_in(directory);
         if runs_meta && own.is_none() {
             tracing::info!(
@@ -136,12 +136,12 @@ impl Cluster {
         })
     }
 
-    /// What HTTP tells of it.
+    /// The node's identity on peer links.
     pub(crate) fn local(&self) -> &Arc<Local> {
         &self.local
     }
 
-    /// Starts the Raft core if this node runs meta, and waits until its file is read.
+    /// On a meta node, starts the Raft thread and waits until it has read its file.
     pub(crate) fn start_raft(&mut self) -> Result<Option<RunningCore>, String> {
         if !self.runs_meta {
             return Ok(None);
@@ -155,8 +155,8 @@ impl Cluster {
         Ok(Some(core))
     }
 
-    /// Opens the door, dials the others and becomes a member, on the control executor. `was_alone` says whether what operators set here is of
-    /// a node alone.
+    /// Opens the peer listener, connects to the meta nodes and starts to join. Runs on the control
+    /// executor. `was_standalone` is set if the saved admin settings belong to a standalone node.
     pub(crate) fn start(self, node: LocalNode, was_alone: bool) -> io::Result<Rc<Member>> {
         let identity = self.local.identity();
         for address in self.door.iter().filter_map(|door| door.local_addr().ok()) {
@@ -205,19 +205,19 @@ impl Cluster {
             was_standalone: was_alone,
         };
         let member = Rc::new(Member::new(options, links, source, node));
-        // Nobody has asked yet.
+        // No request can have been served yet.
         let _ = desk.member.set(Rc::clone(&member));
         member.run();
         Ok(member)
     }
 }
 
-/// Where clients reach this node.
+/// The address that is advertised to clients.
 fn told_to_clients(config: &Config, bolt: SocketAddr) -> String {
     match (&config.node.advertise, &config.cluster.advertise) {
         (Some(advertise), _) => advertise.with_port(bolt.port()),
         (None, _) if !bolt.ip().is_unspecified() => bolt.to_string(),
-        // Where other nodes reach it, clients do too.
+        // Clients can use the host at which peers reach the node.
         (None, Some(advertise)) => advertise.without_port().with_port(bolt.port()),
         (None, None) => {
             let ip = config.cluster.listen.first().ip();
@@ -226,7 +226,7 @@ fn told_to_clients(config: &Config, bolt: SocketAddr) -> String {
     }
 }
 
-/// Clients of other nodes are told of this one, and may find themselves there.
+/// Other nodes pass this address to their clients, which would then connect to their own host.
 fn warn_of_loopback(config: &Config, told: &str) {
     let leads_nowhere = told
         .parse::<SocketAddr>()
@@ -241,7 +241,7 @@ fn warn_of_loopback(config: &Config, told: &str) {
     }
 }
 
-/// A line when a link comes or goes.
+/// Logs links that go up or down.
 struct LinkLog;
 
 impl Listener for LinkLog {
@@ -265,7 +265,7 @@ impl Listener for LinkLog {
     }
 }
 
-/// Tells who has left its port.
+/// Reports to the failure detector which peers connect and which have closed their port.
 struct Suspects(Rc<Desk>);
 
 impl Listener for Suspects {

@@ -1,4 +1,4 @@
-//! Everything that a node listens on, bound before anything starts.
+//! Binds all ports of a node before anything else starts.
 
 use std::io::{self, ErrorKind};
 use std::net::{Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
@@ -12,28 +12,30 @@ use crate::config::{Config, Listen, ListenOrOff};
 use crate::runtime::tls::Tls;
 use crate::session::apis::ApiListeners;
 
-/// How often another port is tried where the system chose one that is taken at the second address.
+/// How many system-assigned ports are tried if the port is taken on the second loopback address.
 const CHOICES: usize = 16;
 
-/// The ports of a node.
+/// The bound ports of a node.
 pub(crate) struct Ports {
-    /// Where clients connect; the first is the one that they are told.
+    /// The Bolt addresses. The first is advertised to clients.
     pub(crate) bolt: Vec<SocketAddr>,
-    /// Where those of other protocols come, with its name; not where that is off, or a port is taken.
+    /// The addresses of the other client protocols, with their names. Protocols that are off or
+    /// whose port is taken are absent.
     pub(crate) others: Vec<(&'static str, SocketAddr)>,
     /// The listeners of each core.
     pub(crate) clients: Vec<ForClients>,
-    /// What speaks HTTP, for each role.
+    /// The admin HTTP listeners of each role.
     pub(crate) http: Vec<(Role, Vec<HttpListener>)>,
-    /// Leads from the operators' port to the core that answers clients over HTTP, if one does.
+    /// Hands connections from the admin port to the core that serves the `/v1` API, if the node
+    /// serves clients.
     pub(crate) to_clients: Option<Passage>,
-    /// Where other nodes connect; nowhere for a node that is alone.
+    /// The listeners for peer links; `None` on a standalone node.
     pub(crate) links: Option<Vec<TcpListener>>,
-    /// What clients may or must speak there.
+    /// The TLS configuration of the ports.
     pub(crate) tls: Tls,
 }
 
-/// Where the clients of one core arrive.
+/// The client listeners of one core.
 #[derive(Debug, Default)]
 pub(crate) struct ForClients {
     pub(crate) bolt: Vec<TcpListener>,
@@ -41,13 +43,13 @@ pub(crate) struct ForClients {
     pub(crate) dns: Sockets,
 }
 
-/// A port that cannot be listened on, and what to do.
+/// A port cannot be bound. The text includes the remedy.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct NotBound(String);
 
 impl Ports {
-    /// Takes all ports, or none.
+    /// Binds all ports, or none.
     pub(crate) fn bind(config: &Config, cores: usize) -> Result<Self, NotBound> {
         let tls = Tls::read(&config.tls).map_err(|error| NotBound(error.to_string()))?;
         let bolt = bind_shared(config.session.listen, cores)?;
@@ -94,7 +96,7 @@ impl Ports {
                 .zip(by_core(grpc, cores))
                 .zip(Questions::by_core(dns, cores))
                 .map(|((bolt, grpc), dns)| {
-                    // All to the first core.
+                    // The first core serves all HTTP clients.
                     let http = std::mem::take(&mut of_nacos);
                     let from_operators = from_operators.take();
                     let nacos = ApiListeners {
@@ -112,13 +114,13 @@ impl Ports {
         })
     }
 
-    /// Nobody listens any more where clients come.
+    /// Closes the client listeners.
     pub(crate) fn close_to_clients(&mut self) {
         self.clients.fill_with(ForClients::default);
         self.to_clients = None;
     }
 
-    /// The port at which operators ask about clients.
+    /// The admin HTTP port of the session role.
     pub(crate) fn of_operators(&self) -> u16 {
         let of_sessions = self.http.iter().find(|(role, _)| *role == Role::Session);
         let listener = of_sessions.and_then(|(_, listeners)| listeners.first());
@@ -126,7 +128,7 @@ impl Ports {
     }
 }
 
-/// Where whoever looks for services by DNS asks: by datagrams, and by connections at the same number.
+/// The UDP and TCP sockets of DNS, on the same port.
 struct Questions {
     datagrams: Vec<UdpSocket>,
     streams: Listening,
@@ -139,7 +141,7 @@ impl Questions {
         Ok(Self { datagrams, streams })
     }
 
-    /// Each core has one socket of each kind and address.
+    /// Gives each core one socket of each kind and address.
     fn by_core(bound: Vec<Self>, cores: usize) -> Vec<Sockets> {
         let mut by_core: Vec<_> = (0..cores).map(|_| Sockets::default()).collect();
         for Self { datagrams, streams } in bound {
@@ -153,7 +155,8 @@ impl Questions {
     }
 }
 
-/// Where another server has the port, its clients are not ours: that is no reason not to start.
+/// Binds an optional listener. If another server has the port, the node starts without the
+/// listener.
 fn unless_taken<T>(
     key: &str,
     listen: ListenOrOff,
@@ -168,7 +171,7 @@ fn unless_taken<T>(
     })
 }
 
-/// Binds a port with a socket for each of so many executors.
+/// Binds a port with one socket per executor.
 fn bind_shared(listen: Listen, executors: usize) -> Result<Vec<Listening>, NotBound> {
     let bind = |address| listener::bind_all(address, executors);
     let bound = bind_both(listen, bind, |bound| bound.address.port());
@@ -193,7 +196,7 @@ impl From<NotBoundHttp> for NotBound {
     }
 }
 
-/// Whether another port might be had.
+/// Identifies bind errors after which another port may work.
 trait IsInUse {
     fn is_in_use(&self) -> bool;
 }
@@ -210,7 +213,7 @@ impl IsInUse for ListenError {
     }
 }
 
-/// Binds where `listen` says: one address, or both loopbacks on the same port if this host has both.
+/// Binds one address, or both loopback addresses on the same port if the host has both.
 fn bind_both<T, E: IsInUse>(
     listen: Listen,
     bind: impl Fn(SocketAddr) -> Result<T, E>,
@@ -233,7 +236,7 @@ fn has_ipv6_loopback() -> bool {
     UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok()
 }
 
-/// Each core has one listener of every address.
+/// Gives each core one listener per address.
 fn by_core(bound: Vec<Listening>, cores: usize) -> Vec<Vec<TcpListener>> {
     let mut by_core: Vec<Vec<TcpListener>> = (0..cores).map(|_| Vec::new()).collect();
     for Listening { listeners, .. } in bound {

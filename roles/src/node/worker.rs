@@ -1,7 +1,7 @@
 //! The event loop of a data core: reads input, runs the engine, writes its output, and sleeps when
 //! there is no work.
 //!
-//! [`Driver::turn`] lists the steps of one iteration. The submodules hold the work that a Bolt
+//! `Worker::turn` lists the steps of one iteration. The submodules hold the work that a Bolt
 //! request on a standalone node does not need.
 
 mod commands;
@@ -202,7 +202,7 @@ impl Driver {
         worked
     }
 
-    /// Step 3: passes the messages of other nodes, other cores and the control executor on.
+    /// Step 3: handles the messages of other nodes, other cores and the control executor.
     fn read_peers_and_cores(&mut self) -> bool {
         let worked = self.poll_peers();
         worked | self.poll_cores()

@@ -1,12 +1,13 @@
-//! Follows changes of some services from the client that publishes to those that are pushed: a line in the log at each step.
+//! Traces the changes of sampled services from the publisher to the subscribers, with one log line
+//! per step.
 //!
 //! ```text
 //! published ─► claimed ─► changed ─► noticed ─► pushed ─► acknowledged
 //! └─ session ┘ └─── owner ──────┘ └─────── sessions ──────────────────┘
 //! ```
 //!
-//! Which services are followed comes from their names and the time: all nodes follow the same ones, and nothing is added to what they say
-//! to each other.
+//! The sample depends only on the service name and the time. All nodes therefore trace the same
+//! services, and messages need no trace context.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -25,18 +26,18 @@ use rollcall_io::seldom::Seldom;
 
 use crate::runtime::messages::NodeLabels;
 
-/// So long the same services are followed.
+/// How long one sample of services is traced.
 const TERM_MS: u64 = 10_000;
 
-/// One of so many services is followed at a time; none at 0.
+/// One in this many services is traced; none if zero.
 static ONE_IN: AtomicU32 = AtomicU32::new(0);
 
-/// Follows one of so many services at a time from here on, or none.
+/// Traces one in this many services; none if zero.
 pub(crate) fn follow_one_in(services: u32) {
     ONE_IN.store(services, Ordering::Relaxed);
 }
 
-/// What one core tells of the services that are followed.
+/// The engine observer that logs the traced changes of one core.
 pub(crate) struct Trail {
     core: CoreId,
     lines: Seldom,
@@ -44,13 +45,13 @@ pub(crate) struct Trail {
     pub(crate) labels: NodeLabels,
 }
 
-/// A place that a change has come to.
+/// The optional log fields of one step.
 #[derive(Default)]
 struct Step<'a> {
     registration: Option<&'a RegisterId>,
     version: Option<DatumVersion>,
     connection: Option<ConnectId>,
-    /// From or to which node.
+    /// The node that sent or receives the message.
     node: Option<NodeId>,
 }
 
@@ -89,12 +90,12 @@ impl Trail {
         }
     }
 
-    /// Whether any service is followed: asked before all else, as nearly always none is.
+    /// Whether tracing is on. Checked first, because it is almost always off.
     fn is_on() -> bool {
         ONE_IN.load(Ordering::Relaxed) != 0
     }
 
-    /// The session is about to handle this.
+    /// Traces an event that the session is about to handle.
     #[cold]
     fn session_hears(&self, now: Now, session: &mut Session, event: &session::Event) {
         match event {
@@ -128,7 +129,7 @@ impl Trail {
         }
     }
 
-    /// The owner is about to handle this.
+    /// Traces an event that the shard is about to handle.
     #[cold]
     fn data_hears(&self, now: Now, event: &data::Event) {
         let (node, message) = match event {
@@ -149,7 +150,7 @@ impl Trail {
         }
     }
 
-    /// The owner tells a session this.
+    /// Traces a change notice from the shard to a session.
     #[cold]
     fn data_says(&self, now: Now, effect: &data::Effect) {
         match effect {
@@ -229,7 +230,7 @@ impl Trail {
     }
 }
 
-/// Whether it is the turn of this service: each has one in so many terms.
+/// Whether the service is in the current sample. Each service is, once in `one_in` periods.
 fn is_followed(now: Now, service: &DataInfoId, one_in: u32) -> bool {
     let term = now.wall_ms / TERM_MS;
     let turn = service.ring_hash().wrapping_add(term);

@@ -10,18 +10,20 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::config::{Config, Cores, NodeConfig, Runtime, Transport};
 
-/// Descriptors of a node beside its cores: the control executor, HTTP listeners, operators' data, the log.
+/// The file descriptors outside the cores: the control executor, HTTP listeners, the admin settings
+/// and the log.
 const DESCRIPTORS_OF_NODE: u64 = 64;
-/// Descriptors of a core: 13 for its rings, listener and bell, and what its journal opens while a snapshot replaces its log.
+/// The descriptors of a core: 13 for its rings, listener and wakeup, and the journal's files while
+/// a snapshot replaces the log.
 const DESCRIPTORS_PER_CORE: u64 = 24;
-/// Connections that a core accepts before it looks whether they are too many; each is closed as soon as it did.
+/// The connections that a core accepts before it checks the connection limit and closes the excess.
 const ACCEPTED_AT_ONCE: u64 = 128;
-/// Ports for HTTP.
+/// The number of admin HTTP ports.
 const HTTP_PORTS: u64 = 3;
-/// Descriptors below which a node would serve too few clients to be of use.
+/// With fewer descriptors a node would serve too few clients to be useful.
 const DESCRIPTORS_MIN: u64 = 1024;
 
-/// What this machine lacks, and what to do about it.
+/// What the host lacks. The message includes the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum HostError {
     /// The configuration requires io_uring, and the host does not allow it.
@@ -37,20 +39,21 @@ pub enum HostError {
     TooFewDescriptors {
         /// The hard limit.
         have: u64,
-        /// What these cores need at least.
+        /// The minimum for the configured cores.
         needed: u64,
     },
 }
 
-/// What was found out about this machine; limits are the hard ones.
+/// The host's resources. Limits are hard limits.
 #[derive(Clone, Debug)]
 struct Host {
     descriptors: u64,
-    /// Data cores that will run on it.
+    /// The number of data cores that will run.
     cores: u64,
 }
 
-/// Checks this machine, raises its soft limits to the hard ones, and lowers `connections_max` to what the descriptors allow.
+/// Checks the host, raises the soft limits to the hard ones, and lowers `connections_max` to what
+/// the descriptors allow.
 pub fn prepare(config: &mut Config) -> Result<(), HostError> {
     raise(Resource::Memlock);
     let host = Host {
@@ -76,7 +79,8 @@ pub fn prepare(config: &mut Config) -> Result<(), HostError> {
     Ok(())
 }
 
-/// Selects the runtime and the transport for so many data cores, and warns if they are slower than the host could be.
+/// Selects the runtime and the transport for this many data cores, and warns about a slower
+/// fallback.
 pub(crate) fn select_runtime(config: &NodeConfig, cores: usize) -> Result<Selection, HostError> {
     let preference = match (config.runtime, config.transport) {
         (Runtime::Epoll, _) => Preference::Epoll,
@@ -104,7 +108,8 @@ pub(crate) fn select_runtime(config: &NodeConfig, cores: usize) -> Result<Select
     Ok(selection)
 }
 
-/// How many connections each port for HTTP may have: with few descriptors fewer than usual, so that clients and the journal find theirs.
+/// The connection limit of each HTTP port. It shrinks with a low descriptor limit, to leave enough
+/// for clients and the journal.
 pub(crate) fn http_connections() -> usize {
     let descriptors = getrlimit(Resource::Nofile).current;
     usize::try_from(http_connections_of(descriptors.unwrap_or(u64::MAX))).expect("few")
@@ -127,12 +132,13 @@ impl Host {
         Ok(())
     }
 
-    /// What works without any client or question.
+    /// The descriptors that an idle node needs.
     fn own_descriptors(&self) -> u64 {
         DESCRIPTORS_OF_NODE + DESCRIPTORS_PER_CORE * self.cores
     }
 
-    /// What is left to clients, so that they are refused before the journal or an operator finds none.
+    /// The descriptors left for clients, so that clients are refused before the journal or the
+    /// admin API runs out.
     fn connections(&self) -> u32 {
         let http = HTTP_PORTS * http_connections_of(self.descriptors);
         let accepted = (ACCEPTED_AT_ONCE * self.cores).min(self.descriptors / 8);
@@ -141,7 +147,7 @@ impl Host {
     }
 }
 
-/// Raises the soft limit as far as an ordinary process may, and tells what it is then.
+/// Raises the soft limit to the hard limit and returns the effective limit.
 fn raise(resource: Resource) -> u64 {
     let limit = getrlimit(resource);
     let raised = setrlimit(

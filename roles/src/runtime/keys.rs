@@ -1,4 +1,5 @@
-//! From what a node reckons the secrets of access keys: something that all nodes of a cluster know, and nobody else.
+//! The root secret from which the secrets of access keys are derived. Only the nodes of the cluster
+//! know it.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -10,10 +11,11 @@ use rollcall_io::host::random_bytes;
 
 use crate::config::ClusterConfig;
 
-/// Where a node alone keeps it.
+/// The file in which a standalone node keeps the root secret.
 const FILE: &str = "access.root";
 
-/// The cluster's, from its shared secret; nothing where it has none. A node alone draws its own and keeps it.
+/// Derives the root secret from the cluster's shared secret; `None` if the cluster has none. A
+/// standalone node generates and saves its own.
 pub(crate) fn root(cluster: &ClusterConfig, data: &Path) -> io::Result<Option<Secret>> {
     if cluster.is_on() {
         let secret = cluster.secret.as_ref();

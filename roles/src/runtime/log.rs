@@ -1,7 +1,7 @@
-//! Log lines to standard error, without ever making a data core wait for whoever reads them.
+//! Logs to standard error without ever blocking a data core.
 //!
-//! Lines go through a bounded queue to a thread of their own. When the reader is slower than the node, lines are dropped
-//! and counted, and the log says how many.
+//! Lines go through a bounded queue to a writer thread. If the reader is too slow, lines are
+//! dropped, and the log reports how many.
 
 use std::convert::Infallible;
 use std::io::{self, IsTerminal, Write};
@@ -18,23 +18,24 @@ use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 use crate::config::{LogConfig, LogFormat};
 use crate::runtime::change_trace;
 
-/// How long the end of the process waits for the last lines to be written.
+/// How long the process waits at exit for the last lines to be written.
 const FINISH_WAIT_MAX: Duration = Duration::from_secs(1);
 
 static QUEUE: OnceLock<SyncSender<Line>> = OnceLock::new();
 static DROPPED: AtomicU64 = AtomicU64::new(0);
 static FILTER: OnceLock<(reload::Handle<EnvFilter, Registry>, Source)> = OnceLock::new();
 
-/// Where it is read what is logged.
+/// Loads the log configuration for a reload.
 pub type Source = Box<dyn Fn() -> Result<LogConfig, String> + Send + Sync>;
 
 enum Line {
     Text(Vec<u8>),
-    /// Everything before it is to be written, then the other end is dropped.
+    /// The writer drops this sender after it has written all earlier lines.
     Finish(SyncSender<Infallible>),
 }
 
-/// Starts logging for the rest of the process. Called once. `source` tells anew what is logged.
+/// Starts logging for the rest of the process. Call it once. `source` provides the configuration on
+/// a reload.
 pub fn start(config: &LogConfig, source: Source) -> io::Result<()> {
     let (queue, lines) = sync_channel(LOG_LINES_WAITING_MAX);
     std::thread::Builder::new()
@@ -52,7 +53,7 @@ pub fn start(config: &LogConfig, source: Source) -> io::Result<()> {
     Ok(())
 }
 
-/// Reads again what is logged from where that came from, and goes on with the old if that cannot be.
+/// Reloads the log configuration. Keeps the current one if that fails.
 pub fn read_again() {
     let Some((handle, source)) = FILTER.get() else {
         return;
@@ -84,7 +85,7 @@ pub fn read_again() {
     }
 }
 
-/// Waits until what was logged is written, for at most a second.
+/// Waits up to a second until all queued lines are written.
 pub fn finish() {
     let Some(queue) = QUEUE.get() else { return };
     let deadline = Instant::now() + FINISH_WAIT_MAX;
@@ -97,11 +98,11 @@ pub fn finish() {
         finish = again;
         std::thread::sleep(Duration::from_millis(1));
     }
-    // A reader that does not read loses the rest, as told above.
+    // If the reader is blocked, the remaining lines are lost.
     let _ = wait.recv_timeout(deadline.saturating_duration_since(Instant::now()));
 }
 
-/// Lines dropped so far because their reader was too slow.
+/// The number of lines dropped because the reader was too slow.
 pub fn dropped_lines() -> u64 {
     DROPPED.load(Ordering::Relaxed)
 }
@@ -135,7 +136,7 @@ fn layer(
     }
 }
 
-/// The writing end of the queue, one write per line.
+/// The sending end of the queue. Each write is one line.
 #[derive(Clone)]
 struct Lines(SyncSender<Line>);
 
@@ -164,13 +165,14 @@ fn write_lines(lines: &Receiver<Line>, mut out: impl Write) {
     let mut told = 0;
     for line in lines {
         match line {
-            // A closed standard error cannot be told about itself.
+            // There is nowhere to report a failed write to standard error.
             Line::Text(text) => drop(out.write_all(&text)),
             Line::Finish(written) => drop(written),
         }
         let dropped = dropped_lines();
         if dropped > told {
-            // Said to the log itself, in its own format; it finds room because a line was just taken out.
+            // This goes through the queue to get the log's format. There is room, because a line
+            // was just removed.
             tracing::warn!(target: "rollcall::log", lines = dropped - told, "log lines dropped");
             told = dropped;
         }

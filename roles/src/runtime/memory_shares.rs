@@ -1,29 +1,32 @@
-//! What of the host's memory is for what: bounds that suit a large host are too much for a small one with many cores.
+//! Divides the host's memory among its uses. Limits that suit a large host are too high for a small
+//! one with many cores.
 
 use rollcall_core::limits;
 
 use crate::config::Config;
 
-/// Most bytes that may be used for each purpose.
+/// The limit for each use, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Shares {
-    /// What clients register, on all cores together.
+    /// The registrations of clients, for all cores together.
     pub(crate) registered: usize,
-    /// What connections of one core owe.
+    /// The unsent output of one core's connections.
     pub(crate) owed: usize,
-    /// Frames of one core that have begun.
+    /// The partially received frames of one core.
     pub(crate) partial: usize,
-    /// Encoded lists that one core keeps.
+    /// The encoded lists that one core caches.
     pub(crate) bodies: usize,
 }
 
 impl Shares {
-    /// On a host with so much memory, if it is known: a quarter is for what clients register, unless the configuration says how much. What is
-    /// pushed of it, and what clients are about to replace, takes as much again.
+    /// `memory` is the host's memory, if it is known. Registrations get a quarter unless the
+    /// configuration sets their limit. Pushes and data that clients are replacing take as much
+    /// again.
     pub(crate) fn new(config: &Config, memory: Option<u64>, cores: usize) -> Self {
         let memory = usize::try_from(memory.unwrap_or(u64::MAX)).unwrap_or(usize::MAX);
         let of_core = |part: usize| memory / part / cores;
-        // What other nodes publish is copied to this one, and theirs to others: on the average each node has that many times its own.
+        // Nodes replicate each other's publishers, so on average a node stores this multiple of its
+        // own.
         let kept = if config.cluster.is_on() {
             1 + usize::from(config.cluster.copies)
         } else {
@@ -33,7 +36,8 @@ impl Shares {
             0 => memory / 4 / kept,
             bytes => usize::try_from(bytes).unwrap_or(usize::MAX),
         };
-        // Whoever keeps reading gets a list of any allowed length, also where that is more than a core's part. Cores share its memory.
+        // A client that keeps reading can receive a list of any allowed size, even above a core's
+        // share. The cores share the list's memory.
         let one_list = config.session.list_bytes_max as usize + limits::OWED_BYTES_CUT;
         Self {
             registered,

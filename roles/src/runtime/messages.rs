@@ -1,4 +1,4 @@
-//! What travels on the lanes between the executors of one process.
+//! The messages between the executors of one process.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -16,14 +16,14 @@ use rollcall_core::query::{Answer, Order, Query};
 use rollcall_core::session::lane::Lane;
 use serde::{Deserialize, Serialize};
 
-/// One message between two executors.
+/// A message between two executors.
 #[derive(Debug)]
 pub(crate) enum Message {
-    /// From one data core to another: sessions among themselves.
+    /// Between data cores: a message from one session to another.
     Lane(Lane),
-    /// From one data core to another: what arrived here from another node is about a slot of that core.
+    /// Between data cores: a peer's message about a slot of the receiving core.
     FromNode(NodeId, Box<Parcel>),
-    /// From one data core to another: what that node was saying to this one may be lost.
+    /// Between data cores: this peer reconnected, so its earlier messages may be lost.
     Linked(NodeId),
     /// From the control executor to a data core.
     ToCore(ToCore),
@@ -31,48 +31,48 @@ pub(crate) enum Message {
     ToControl(ToControl),
 }
 
-/// Pairs an answer of a core with the question of the control executor.
+/// Matches a core's reply to the control executor's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Ticket(pub(crate) u64);
 
-/// The nodes that speak to each other about slots.
+/// The slot table and the peers that a core exchanges slot messages with.
 #[derive(Debug)]
 pub(crate) struct Neighbours {
-    /// Who has which slot.
+    /// The slot table.
     pub(crate) table: Arc<Table>,
-    /// The other nodes: where each is reached, in which life of it.
+    /// The id, address and incarnation of each other node.
     pub(crate) others: Vec<(NodeId, Box<str>, u64)>,
-    /// The life in which this node is listed.
+    /// This node's incarnation in the member list.
     pub(crate) incarnation: u64,
-    /// All nodes, this one included.
+    /// The labels of all nodes, including this one.
     pub(crate) labels: NodeLabels,
 }
 
 /// `name (address)` of each node, for log messages.
 pub(crate) type NodeLabels = Arc<BTreeMap<NodeId, String>>;
 
-/// What the control executor wants of a data core.
+/// A message from the control executor to a data core.
 #[derive(Debug)]
 pub(crate) enum ToCore {
-    /// Answer this.
+    /// Answer an admin query.
     Ask(Ticket, Query),
-    /// Apply this to the operators' data.
+    /// Apply a command to the admin settings.
     Apply(Ticket, MetaCommand),
-    /// Go on with this as the operators' data, whatever was known.
+    /// Replace the admin settings.
     Replace(Box<MetaState>),
-    /// This is who has which slot from here on.
+    /// Install a new slot table and peer list.
     Follow(Arc<Neighbours>),
-    /// Do this once.
+    /// Execute a one-time admin command.
     Order(Ticket, Order),
-    /// Take no new client, and hand over those there are within this time.
+    /// Stop accepting clients, and close all connections within this time.
     Drain(Duration),
-    /// Have some clients connect elsewhere.
+    /// Move some clients to other nodes.
     SendAway(Departure),
-    /// The answer to what was asked under this number; nothing if it cannot be told.
+    /// The response to the core's request with this number; `None` if it failed.
     Told(u32, Option<AskResponse>),
-    /// Follow what a Nacos client asked another node.
+    /// Execute a Nacos request that a peer forwarded.
     Visit(Ticket, Visit),
-    /// End now.
+    /// Seal the journal and exit.
     Stop,
 }
 
@@ -113,20 +113,21 @@ pub(crate) struct Visit {
     pub(crate) peer: SocketAddr,
 }
 
-/// What a core cannot tell its clients by itself.
+/// A client request that a core cannot serve alone.
 #[derive(Debug)]
 pub(crate) enum Ask {
-    /// The names of all services in the group of this one, wherever in the cluster they lie.
+    /// List the names of all services in this service's group, across the cluster.
     Services(DataInfoId),
-    /// What these names mean, wherever in the cluster it lies.
+    /// Resolve DNS names to services, across the cluster.
     Named(Vec<Sought>),
-    /// What another node says to this request.
+    /// Forward a Nacos request to this node.
     Visit(NodeId, Visit),
-    /// To have a persistent instance stored for a client at this address, or removed: whether that is done, else why not.
+    /// Store a persistent instance for the client at this address, or remove it if the value is
+    /// `None`.
     Store(IpAddr, DataInfoId, Option<Arc<str>>),
 }
 
-/// The response to the [`Ask`] variant of the same name.
+/// The response to the [`ControlRequest`] variant of the same name.
 #[derive(Debug)]
 pub(crate) enum AskResponse {
     /// Service names in sorted order.
@@ -139,21 +140,22 @@ pub(crate) enum AskResponse {
     Store(Result<(), String>),
 }
 
-/// What a data core tells the control executor.
+/// A message from a data core to the control executor.
 #[derive(Debug)]
 pub(crate) enum ToControl {
-    /// The answer to a question.
+    /// The answer to an admin query.
     Answered(Ticket, Answer),
-    /// A command or an order is carried out, and met so many connections, and publishers that awaited one.
+    /// A command was executed. The number counts the affected connections, plus the affected
+    /// publishers that await a reconnect.
     Done(Ticket, u64),
-    /// What is wrong with this core by now, if anything is.
+    /// Why the core is degraded; `None` if it is healthy.
     Trouble(CoreId, Option<String>),
-    /// An owner has come further with a slot.
+    /// A slot owner's progress report.
     Owner(OwnerReport),
-    /// A client of this core asks something, under a number, that others know.
+    /// A request on behalf of a client, with the number that identifies its response.
     Asked(CoreId, u32, Ask),
-    /// What another node's client is to be told, as JSON.
+    /// The JSON response to a forwarded Nacos request.
     Visited(Ticket, Vec<u8>),
-    /// No client is left.
+    /// The core has no client connections left.
     Drained,
 }

@@ -1,4 +1,5 @@
-//! What a service manager is told: ready, stopping, still alive. Without one, telling costs nothing and says nothing.
+//! Sends readiness, shutdown and watchdog notifications to systemd. Without a service manager they
+//! do nothing.
 
 use std::ffi::OsStr;
 use std::io;
@@ -9,12 +10,12 @@ use std::time::Duration;
 
 use sd_notify::NotifyState;
 
-/// Tells that every listener accepts; `status` is shown by `systemctl status`.
+/// Reports that all listeners accept connections. `systemctl status` shows `status`.
 pub fn ready(status: &str) {
     tell(&[NotifyState::Ready, NotifyState::Status(status)]);
 }
 
-/// Tells that the start goes on, and may take so much longer than was allowed.
+/// Reports that startup continues, and extends its timeout.
 pub fn still_starting(status: &str, extended_by: Duration) {
     let micros = u32::try_from(extended_by.as_micros()).unwrap_or(u32::MAX);
     tell(&[
@@ -23,17 +24,17 @@ pub fn still_starting(status: &str, extended_by: Duration) {
     ]);
 }
 
-/// Tells that the node stops and its clients are being handed over.
+/// Reports that the node is draining its clients and will stop.
 pub fn stopping() {
     tell(&[NotifyState::Stopping]);
 }
 
-/// How often [`still_alive`] must be called, with half the allowed time to spare; nothing if nobody watches.
+/// How often to call [`still_alive`]: half the watchdog timeout. `None` without a watchdog.
 pub fn watchdog_interval() -> Option<Duration> {
     sd_notify::watchdog_enabled().map(|limit| limit / 2)
 }
 
-/// Tells that the node makes progress. Call it only when every core has answered since the last time.
+/// Feeds the watchdog. Call it only if every core has replied since the last call.
 pub fn still_alive() {
     tell(&[NotifyState::Watchdog]);
 }
@@ -47,7 +48,8 @@ fn tell(state: &[NotifyState<'_>]) {
     }
 }
 
-/// `sd_notify::notify` takes every address for a path, but one that starts with `@` is in the abstract namespace.
+/// `sd_notify::notify` treats every address as a path, but one that starts with `@` is in the
+/// abstract namespace.
 fn send(socket: &OsStr, state: &[NotifyState<'_>]) -> io::Result<()> {
     let address = match socket.as_bytes().strip_prefix(b"@") {
         Some(name) => SocketAddr::from_abstract_name(name)?,

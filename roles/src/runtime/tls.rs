@@ -1,4 +1,4 @@
-//! TLS of a node's ports, and what becomes of its certificate while the node runs.
+//! The TLS configuration of a node's ports, with certificate reloading and expiry warnings.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -10,14 +10,14 @@ use rollcall_io::tls::{Credentials, LinkTls, PortTls, Protocol, Unusable};
 
 use crate::config::{Demand, TlsConfig};
 
-/// How often it is looked whether a file was replaced. Who cannot wait sends SIGHUP.
+/// How often the files are checked for changes. SIGHUP reloads them at once.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
-/// A certificate that ends so soon is a trouble of the node.
+/// A certificate that expires within this many days is reported as a problem.
 const RENEW_BEFORE_DAYS: u64 = 14;
-/// In seconds.
+/// The seconds in a day.
 const DAY: u64 = 24 * 60 * 60;
 
-/// What the ports of a node speak.
+/// The node's credentials and the TLS mode of each port.
 #[derive(Clone, Debug)]
 pub(crate) struct Tls {
     credentials: Option<Arc<Credentials>>,
@@ -34,27 +34,27 @@ impl Tls {
         })
     }
 
-    /// For the clients of SOFARegistry.
+    /// TLS for Bolt clients.
     pub(crate) fn bolt(&self) -> Option<PortTls> {
         self.port(Protocol::Bolt, self.config.bolt)
     }
 
-    /// For discovery, operators and metrics.
+    /// TLS for discovery, the admin API and metrics.
     pub(crate) fn http(&self) -> Option<PortTls> {
         self.port(Protocol::Http, self.config.http)
     }
 
-    /// For Nacos clients that speak gRPC.
+    /// TLS for Nacos gRPC clients.
     pub(crate) fn nacos_grpc(&self) -> Option<PortTls> {
         self.port(Protocol::Grpc, self.config.nacos)
     }
 
-    /// For those that speak HTTP.
+    /// TLS for Nacos HTTP clients.
     pub(crate) fn nacos_http(&self) -> Option<PortTls> {
         self.port(Protocol::Http, self.config.nacos)
     }
 
-    /// For other nodes.
+    /// TLS for peer links.
     pub(crate) fn links(&self) -> Option<LinkTls> {
         let credentials = Arc::clone(self.credentials.as_ref()?);
         (self.config.links != Demand::Off).then_some(LinkTls {
@@ -72,13 +72,13 @@ impl Tls {
         })
     }
 
-    /// When the certificate ends, in milliseconds since 1970, if there is one.
+    /// The certificate's expiry in milliseconds since the Unix epoch, if there is a certificate.
     pub(crate) fn ends_ms(&self) -> Option<u64> {
         let credentials = self.credentials.as_ref()?;
         Some(credentials.ends_ms())
     }
 
-    /// What is wrong with the certificate, or will be soon.
+    /// A warning if the certificate has expired or expires soon.
     pub(crate) fn trouble(&self) -> Option<String> {
         let left_ms = self.ends_ms()?.saturating_sub(Clock::now().wall_ms);
         let days = Duration::from_millis(left_ms).as_secs() / DAY;
@@ -92,7 +92,7 @@ impl Tls {
         ))
     }
 
-    /// Takes up what the files say now; connections stay as they are.
+    /// Reloads the files. Existing connections are not affected.
     pub(crate) fn read_again(&self) {
         let Some(credentials) = &self.credentials else {
             return;
@@ -105,7 +105,7 @@ impl Tls {
         }
     }
 
-    /// Looks for ever whether a file was replaced.
+    /// Reloads the files when they change, and logs expiry warnings. Runs until the node stops.
     pub(crate) async fn watch(self: Rc<Self>) {
         let Some(credentials) = &self.credentials else {
             return;

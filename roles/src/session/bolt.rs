@@ -1,4 +1,5 @@
-//! The session role on a core: what a frame means to the machine (`route`), and how its effects are carried out (`perform`).
+//! The Bolt front end: turns frames into session events (`on_frame`), and the session's effects
+//! into bytes (`perform`).
 
 pub(crate) mod cancel;
 pub(crate) mod refusal_log;
@@ -43,12 +44,12 @@ impl Framing for Bolt {
     }
 }
 
-/// The machines of a core, and what is needed to understand for them and to act for them.
+/// Owns a core's engine and feeds it the events of client connections.
 pub(crate) struct Roles {
     pub(crate) engine: Engine<Trail>,
     pub(crate) stats: Stats,
     names: Interner,
-    /// Of registrations that name none.
+    /// The zone of registrations that name none.
     zone: Name,
     listeners: Vec<Box<dyn ConnectionListener>>,
     complaints: Complaints,
@@ -129,10 +130,11 @@ impl Service<Bolt> for Roles {
         let ended_by = match ended_by {
             EndedBy::Peer => session::EndedBy::Peer,
             EndedBy::Silent => session::EndedBy::Silence,
-            // Nothing awaits whoever may not come back.
+            // The client may not publish again, so its publishers get no grace period.
             EndedBy::Us(Reason::NoRight) => session::EndedBy::Peer,
-            // An operator closes a connection to have its client come back: its publishers await that.
-            // Who left while this core stood still may have done so because of that.
+            // An operator closes a connection to make the client reconnect, so its publishers get a
+            // grace period. So do those of a client that left during a stall of this core, which
+            // may have been the cause.
             EndedBy::Operator | EndedBy::Us(_) | EndedBy::PeerUnheard => session::EndedBy::Us,
         };
         self.engine.enqueue(Event::Closed {
@@ -164,7 +166,7 @@ impl Roles {
         }
     }
 
-    /// What a frame is: an answer to a push, a sign of life, or a request for its home core.
+    /// Dispatches a frame: a push acknowledgement, a heartbeat, or a request.
     fn route(&mut self, connect_id: ConnectId, frame: &Frame<'_>, out: &mut Outgoing) -> Flow {
         match frame.kind {
             Kind::Response { .. } => {
@@ -277,7 +279,7 @@ impl Roles {
         server_exception::write_response(out.bytes(), frame, status, error);
     }
 
-    /// A registration was refused: says so where somebody can do something about it.
+    /// Logs a refused registration, with a rate limit.
     pub(crate) fn tell_refused(&mut self, connect_id: ConnectId, refused: &Refused) {
         let Refused {
             refusal,
@@ -292,7 +294,7 @@ impl Roles {
         }
     }
 
-    /// Whether the log shall have a line of this, and how many like it had none before.
+    /// Returns the number of suppressed similar lines if this one may be logged.
     fn complain(&mut self, of: IpAddr, app: &str, kind: &'static str) -> Option<u64> {
         let now = self.engine.now().monotonic;
         self.complaints.note(now, of, app, kind)
@@ -355,7 +357,7 @@ impl Roles {
     }
 }
 
-/// One word for what is wrong with a request: a client that names too much is another matter than one that speaks another language.
+/// The rate limit key of a bad request, which separates exceeded limits from protocol errors.
 fn what_is_wrong(error: &MessageError) -> &'static str {
     match error {
         MessageError::OverLimit { .. } => "over_limit",

@@ -1,4 +1,4 @@
-//! The journal of one shard, read by one core: whatever is sound counts, and what is not whole is told.
+//! Replays the journal of a shard. Keeps every intact record and logs any damage.
 
 use std::path::Path;
 use std::time::Duration;
@@ -18,10 +18,10 @@ use rollcall_io::host;
 
 use super::{CLUSTER, RecoveryError};
 
-/// How often a long replay says how far it is.
+/// How often a long replay logs its progress.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
-/// A replay of one shard by one core, or of all of them.
+/// One core's replay of its own shard, or of all shards.
 pub(super) struct Reading<'a> {
     core: CoreId,
     replay: Replay,
@@ -30,32 +30,33 @@ pub(super) struct Reading<'a> {
     began: Instant,
     reported: Instant,
     bytes: u64,
-    /// The start of the machine in which it reads.
+    /// The id of the current boot.
     boot_id: [u8; 16],
-    /// What was there once and cannot be read.
+    /// The number of written regions that cannot be read.
     pub(super) damages: u64,
 }
 
-/// What is done with a shard beside reading it.
+/// Options for reading a shard.
 #[derive(Clone, Copy)]
 pub(super) struct Reader {
-    /// It goes on to be written: torn tails are cut, and what counts for nothing is removed.
+    /// The shard will be written again, so torn tails are truncated and unreferenced files are
+    /// removed.
     pub(super) cleans: bool,
-    /// Former lives were ready with it, so something must be there.
+    /// A previous run finished its startup, so the shard must exist.
     pub(super) was_begun: bool,
 }
 
-/// What is known of the last segment of a journal.
+/// How the last segment of a shard ends.
 #[derive(Clone, Copy)]
 pub(super) struct End {
     pub(super) boot_id: Option<[u8; 16]>,
     pub(super) is_sealed: bool,
 }
 
-/// Which segments a shard has.
+/// The segments of a shard.
 struct Known {
     manifest: Manifest,
-    /// The manifest is what it was when it was written, and what it names is there.
+    /// The manifest is intact and all its segments exist.
     is_sound: bool,
 }
 
@@ -80,7 +81,8 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// Reads a shard: what its next life goes on with, and how its last one ended, unless there is nothing.
+    /// Replays a shard. Returns the state that its journal continues from and how the previous run
+    /// ended, or `None` for an absent shard.
     pub(super) fn read_shard(
         &mut self,
         shard: CoreId,
@@ -95,7 +97,7 @@ impl<'a> Reading<'a> {
         let mut end = None;
         for &segment in &manifest.segments {
             let file = File::Segment(segment);
-            // One that was never begun need not be kept, and cannot be synced.
+            // A segment that was never started need not be kept, and cannot be synced.
             if folder.len(file).map_err(RecoveryError::Disk)? == 0 {
                 continue;
             }
@@ -127,7 +129,8 @@ impl<'a> Reading<'a> {
         Ok((Some(former), end))
     }
 
-    /// Which segments there are. If the manifest does not say it, or names what is not there, all that are there count.
+    /// Lists the segments. Falls back to all segment files if the manifest is unreadable or names a
+    /// missing one.
     fn known(&mut self, folder: &Folder, reader: Reader) -> Result<Option<Known>, RecoveryError> {
         let bytes = folder
             .read_whole(File::Manifest)
@@ -168,7 +171,7 @@ impl<'a> Reading<'a> {
         }))
     }
 
-    /// Whether a segment is not there that was begun.
+    /// Whether a segment that was started is missing or empty.
     fn lost(&mut self, folder: &Folder, manifest: &Manifest) -> Result<bool, RecoveryError> {
         let mut lost = false;
         for &segment in &manifest.segments {
@@ -221,7 +224,7 @@ impl<'a> Reading<'a> {
         });
         read.map_err(RecoveryError::Disk)?;
         match refused {
-            // The manifest would have told what is needed to read it all the same.
+            // Only a missing manifest leads here: with its salt the segment could be read anyway.
             Some(error @ (HeaderError::Damaged | HeaderError::NotASegment)) => {
                 self.damages += 1;
                 tracing::warn!(target: "rollcall::recovery::shard", file = %path.display(), %error, "cannot read a journal segment");
@@ -235,19 +238,19 @@ impl<'a> Reading<'a> {
         }
         let (end, len) = self.end_of(&path, scanner, len);
         if reader.cleans {
-            // Also where nothing is to cut: what was set aside behind the end for more to come is given back.
+            // Truncating also releases the space that was preallocated after the end.
             folder.truncate(file, len).map_err(RecoveryError::Disk)?;
         }
         Ok(Some(end))
     }
 
-    /// How a segment that was read to its end ends, and up to where it counts.
+    /// Returns how a fully scanned segment ends, and its valid length.
     fn end_of(&mut self, path: &Path, scanner: Scanner, len: u64) -> (End, u64) {
         let boot_id = scanner.header().map(|header| header.boot_id);
         let tail = scanner.finish();
         let is_of_this_start = boot_id == Some(self.boot_id);
         let counts = match tail {
-            // No power was cut since: what the kernel was given is there, unless it is damaged.
+            // The host has not rebooted, so the kernel lost no write. A bad tail is real damage.
             Tail::Damaged { offset, why } if is_of_this_start => {
                 self.damages += 1;
                 tracing::warn!(target: "rollcall::recovery::shard", file = %path.display(), from = offset, to = len, %why, "journal damaged; keeping the intact records");
@@ -298,7 +301,7 @@ impl<'a> Reading<'a> {
     }
 }
 
-/// Removes the files that count for nothing.
+/// Removes the files that are not referenced.
 fn clean(folder: &Folder, segments: &[(u64, u64)]) -> Result<(), DiskError> {
     let is_kept = |file: &File| match *file {
         File::Manifest | File::Gap => true,
@@ -307,8 +310,8 @@ fn clean(folder: &Folder, segments: &[(u64, u64)]) -> Result<(), DiskError> {
     folder.make()?;
     let mut files = folder.list()?;
     files.retain(|file| !is_kept(file));
-    // A node that was killed while it replaced the manifest has left that to the kernel: what only the one before names must not be gone
-    // earlier.
+    // A killed node may have replaced the manifest without a sync. The new manifest must be durable
+    // before files that only the old one names are removed.
     folder.sync()?;
     folder.remove(&files)
 }
@@ -322,7 +325,7 @@ fn segments_in(folder: &Folder) -> Result<Vec<u64>, RecoveryError> {
     Ok(segments.collect())
 }
 
-/// The header of a segment, if it is sound.
+/// The header of a segment, if it is valid.
 fn header(folder: &Folder, segment: u64) -> Option<Header> {
     let mut header = None;
     let mut look = |chunk: &[u8]| {
@@ -333,7 +336,7 @@ fn header(folder: &Folder, segment: u64) -> Option<Header> {
     header
 }
 
-/// Sets aside what cannot be read, and says where it is then.
+/// Moves an unreadable file aside and logs its new path.
 fn keep(folder: &Folder, file: File) -> Result<(), RecoveryError> {
     let kept = folder.set_aside(file).map_err(RecoveryError::Disk)?;
     let path = folder.path().join(file.to_string());

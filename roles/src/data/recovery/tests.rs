@@ -1,4 +1,4 @@
-//! Which era is the truth, of directories that a kill or damage left in every state.
+//! Tests recovery from journal directories in every state that a kill or damage can leave.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -15,7 +15,7 @@ use tempfile::TempDir;
 
 use super::*;
 
-/// A data directory with these files, all with something in them.
+/// A data directory with these non-empty files.
 fn directory(files: &[&str]) -> TempDir {
     let directory = tempfile::tempdir().expect("a temporary directory");
     for file in files {
@@ -31,7 +31,7 @@ fn write(directory: &TempDir, file: &str, bytes: &[u8]) {
     fs::write(path, bytes).expect("written");
 }
 
-/// As a life of this build does.
+/// Writes the `current` and mapping files as this build does.
 fn say(directory: &TempDir, era: u64, cores: u16) {
     write(directory, CURRENT, &Current { era, cores }.encode());
     write(directory, RULE, rule().as_bytes());
@@ -41,7 +41,7 @@ fn find(directory: &TempDir, cores: u16) -> Result<Journals, RecoveryError> {
     Journals::find(directory.path(), cores, Durability::Always)
 }
 
-/// The eras that are there once room was made.
+/// The generations that remain after the migration target is cleared.
 fn eras_with_room(directory: &TempDir, cores: u16) -> Vec<u64> {
     let journals = find(directory, cores).expect("it can be taken over");
     journals.make_room().expect("room");
@@ -54,7 +54,7 @@ fn recover(directory: &TempDir) -> Result<Recovered, RecoveryError> {
     journals.recover(CoreId(0), seed, &mut Interner::new(seed), &|_| true)
 }
 
-/// That a message says what is wrong, where, and what to do.
+/// Asserts that an error names the problem, the file and the remedy.
 fn assert_helps(error: &RecoveryError, directory: &TempDir, file: &str, why: &str) {
     let journal = directory.path().join(JOURNAL);
     let said = error.to_string();
@@ -99,7 +99,7 @@ fn a_first_start_that_was_killed_is_gone_on_with_on_any_number_of_cores() {
     for cores in [2, 3] {
         let journals = find(&directory, cores).expect("it can be taken over");
 
-        // Both shards are read, whatever they hold: nothing says by which rule.
+        // The mapping is unknown, so both shards are read whatever they contain.
         assert_eq!(journals.before, Some(Current { era: 0, cores: 2 }));
         assert_eq!(
             journals.path_of(CoreId(0)),
@@ -108,7 +108,7 @@ fn a_first_start_that_was_killed_is_gone_on_with_on_any_number_of_cores() {
     }
 }
 
-/// Flips a bit of what is said.
+/// Flips a bit of the `current` file.
 fn damage(directory: &TempDir) {
     let path = directory.path().join(JOURNAL).join(CURRENT);
     let mut bytes = fs::read(&path).expect("just written");
@@ -188,7 +188,7 @@ fn where_no_era_is_left_a_damaged_word_on_it_is_refused() {
     );
 }
 
-/// A shard with a service in each of these segments, as a life leaves it that went on in the last.
+/// A shard with one service in each segment. The last segment is the active one.
 fn journal(segments: &[u64]) -> TempDir {
     let directory = directory(&[]);
     say(&directory, 0, 1);
@@ -201,7 +201,7 @@ fn journal(segments: &[u64]) -> TempDir {
     directory
 }
 
-/// A shard with these segments, the records spread over them.
+/// Writes a shard and spreads the records over its segments.
 fn write_shard(
     directory: &TempDir,
     shard: u16,
@@ -250,7 +250,8 @@ fn path(directory: &TempDir, file: &str) -> PathBuf {
     directory.path().join(JOURNAL).join(file)
 }
 
-/// How many services are replayed, what could not be read, and whether that is known to the life that begins.
+/// Returns the number of replayed services, the number of damaged regions, and whether a gap is
+/// flagged.
 fn found(directory: &TempDir) -> (usize, u64, bool) {
     let recovered = recover(directory).expect("it is read");
     let Former { has_gap, .. } = recovered.former;
@@ -462,7 +463,7 @@ fn another_rule_of_the_ring_moves_everything_once() {
     assert!(!find(&directory, 1).expect("taken over").must_move());
 }
 
-/// Shards of a build that gave services to cores by another rule: as far as this one knows, by chance.
+/// Shards written with another mapping of services to cores, which looks arbitrary to this build.
 fn written_by_another_rule(cores: u16, services: &[DataInfoId]) -> TempDir {
     let directory = directory(&[]);
     write(&directory, CURRENT, &Current { era: 0, cores }.encode());

@@ -1,4 +1,4 @@
-//! Disks that are full or made up, for the tests of all files.
+//! Test fixtures for all database files: simulated storage and a full disk.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use super::Kind;
 
 impl Kind {
-    /// The file on a medium that is made up, with this content if it is empty.
+    /// Opens a database on simulated storage. `prepare` fills a new one.
     pub(crate) fn on(
         &self,
         medium: impl StorageBackend,
@@ -25,7 +25,7 @@ impl Kind {
     }
 }
 
-/// A file system of 4 MiB, filled but for what is there.
+/// A file system of 4 MiB that a test can fill up.
 pub(crate) struct Full(TempDir);
 
 impl Full {
@@ -62,7 +62,7 @@ impl Full {
 impl Drop for Full {
     fn drop(&mut self) {
         let mut umount = Command::new("umount");
-        // Lazily, as a failing test may still have the file open.
+        // Lazily, because a failing test may still have the file open.
         let _ = umount.arg("--lazy").arg(self.0.path()).output();
     }
 }

@@ -1,4 +1,4 @@
-//! A snapshot that arrives in pieces.
+//! Reassembles a snapshot that arrives in chunks.
 
 use std::cell::RefCell;
 
@@ -9,7 +9,7 @@ use rollcall_core::limits;
 use super::peers::{Arrived, Piece};
 use super::types::{Snapshot, StorageError, TypeConfig, Vote};
 
-/// What has arrived of one snapshot, of one leader; another one takes its place.
+/// The received part of one snapshot from one leader. Another snapshot replaces it.
 #[derive(Debug, Default)]
 pub(crate) struct Arriving {
     from: Option<(Vote, String)>,
@@ -17,7 +17,7 @@ pub(crate) struct Arriving {
 }
 
 impl Arriving {
-    /// Takes a piece, and hands a snapshot that is whole to Raft.
+    /// Adds a chunk, and passes the snapshot to Raft when it is complete.
     pub(crate) async fn take(
         arriving: &RefCell<Self>,
         raft: &openraft::Raft<TypeConfig>,
@@ -25,7 +25,7 @@ impl Arriving {
     ) -> Arrived {
         let vote = raft.metrics().borrow().vote;
         if vote > piece.vote {
-            // Of a leader that is none any more.
+            // The sender is a deposed leader.
             return Arrived::Done(Box::new(Ok(SnapshotResponse::new(vote))));
         }
         let Piece {
@@ -57,7 +57,7 @@ impl Arriving {
         Arrived::Done(Box::new(raft.install_full_snapshot(vote, snapshot).await))
     }
 
-    /// Whether the piece is the next one.
+    /// Appends the chunk if it is the next one, and returns whether it was.
     fn add(&mut self, piece: Piece) -> bool {
         let from = Some((piece.vote, piece.meta.snapshot_id));
         if piece.at == 0 {

@@ -1,4 +1,5 @@
-//! The first minutes of a meta node: it goes on with its cluster, joins one, or begins one with the others of its list.
+//! Bootstraps a meta node: it resumes in its cluster, joins one, or forms one with the other
+//! configured meta nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -17,11 +18,12 @@ use super::node::RaftNode;
 use super::peers::{RaftPeers, Reply, Request, ask_all};
 use super::types::Runtime;
 
-/// How often the others are asked.
+/// How often the other nodes are polled.
 const ASK_EVERY: Duration = Duration::from_millis(200);
 
 impl<P: RaftPeers> RaftNode<P> {
-    /// Does what the list asks for, under this address of it; ends when this node votes.
+    /// Forms or joins the configured cluster as the member at `address`. Returns when this node is
+    /// a voter, or Raft has stopped.
     pub async fn boot(&self, address: &str) {
         let (mut metrics, mut told) = (self.raft.metrics(), None);
         while !self.has_ended.get() && !self.votes() {
@@ -37,14 +39,14 @@ impl<P: RaftPeers> RaftNode<P> {
             }
             told = Some(step);
             if let Ok(Err(_)) = Runtime::timeout(ASK_EVERY, metrics.changed()).await {
-                // Raft has ended here; `trouble` says why.
+                // Raft has stopped; `fatal_error` has the reason.
                 return;
             }
         }
         self.compare_with_list();
     }
 
-    /// Says where the list and the cluster are not the same; the cluster counts.
+    /// Warns if the configured meta nodes differ from the Raft members, which take precedence.
     fn compare_with_list(&self) {
         let (metrics, _) = &*self.metrics.borrow();
         let held = metrics.membership_config.nodes();
@@ -60,7 +62,7 @@ impl<P: RaftPeers> RaftNode<P> {
         }
     }
 
-    /// What this node says of itself.
+    /// This node's description for other bootstrapping nodes.
     pub(super) fn introduction(&self) -> Introduction {
         Introduction {
             id: NodeId(self.me),
@@ -69,18 +71,18 @@ impl<P: RaftPeers> RaftNode<P> {
         }
     }
 
-    /// Whether this node is of no cluster: it has no log and has not voted.
+    /// Whether this node belongs to no cluster: it has no log and has not voted.
     pub fn is_empty(&self) -> bool {
         let (metrics, _) = &*self.metrics.borrow();
         metrics.last_log_index.is_none() && metrics.vote.leader_id.term == 0
     }
 
-    /// Which cluster it is, once that is drawn, and in which generation.
+    /// The cluster's founding record and generation, once the cluster has an id.
     pub fn standing(&self) -> Option<(Founding, u32)> {
         self.feed.borrow().standing()
     }
 
-    /// Where the other meta nodes are reached.
+    /// The addresses of the other meta nodes.
     pub fn others(&self) -> Vec<String> {
         let (metrics, _) = &*self.metrics.borrow();
         let nodes = metrics.membership_config.nodes();
@@ -88,7 +90,7 @@ impl<P: RaftPeers> RaftNode<P> {
         others.map(|(_, node)| node.addr.clone()).collect()
     }
 
-    /// Whether it was ended.
+    /// Whether this node was stopped.
     pub fn has_ended(&self) -> bool {
         self.has_ended.get()
     }
@@ -101,7 +103,7 @@ impl<P: RaftPeers> RaftNode<P> {
             .any(|id| id == self.me)
     }
 
-    /// What is answered at each address of the list.
+    /// The introduction of the node at each address, if it responds.
     async fn introductions(&self, listed: &[Name]) -> Vec<Option<Introduction>> {
         let there: Vec<_> = listed
             .iter()
@@ -115,7 +117,7 @@ impl<P: RaftPeers> RaftNode<P> {
         let replies = ask_all(&self.peers, others, Request::Introduce, ASK_EVERY).await;
         let mut known = BTreeMap::from([(self.me, self.introduction())]);
         for (id, reply) in replies {
-            // Who says to be another one than who was asked is not listened to.
+            // Ignore a node whose id differs from the one that was addressed.
             if let Reply::Introduce(said) = reply
                 && said.id.0 == id
             {
@@ -135,7 +137,7 @@ impl<P: RaftPeers> RaftNode<P> {
             Ok(()) => {
                 tracing::info!(target: "rollcall::meta::boot", nodes = ids.len(), "bootstrapping a new cluster")
             }
-            // Somebody else's word was faster: this node is not empty any more.
+            // Another node bootstrapped first and has already contacted this one.
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => tracing::info!(
                 target: "rollcall::meta::boot",
                 error = "the node already has a Raft log or vote",
@@ -147,7 +149,7 @@ impl<P: RaftPeers> RaftNode<P> {
         }
     }
 
-    /// Draws what a cluster is told from others by, if it leads one that has not been told from others yet.
+    /// Proposes a random cluster id if this node leads a cluster that has none.
     pub(super) fn draw(self: &Rc<Self>, leadership: Leadership) {
         let leads = matches!(leadership, Leadership::Leads { .. });
         if !leads || self.standing().is_some() || self.is_drawing.replace(true) {
@@ -159,7 +161,7 @@ impl<P: RaftPeers> RaftNode<P> {
                 cluster: ClusterId(host::random()),
                 slots: slots_of_new_cluster(),
             };
-            // Not taken, it is drawn again by whoever leads then.
+            // If this fails, the next leader proposes another id.
             let _ = node.place(drawn).await;
             node.is_drawing.set(false);
         });

@@ -1,4 +1,4 @@
-//! The thread that waits for the disk, so that the executor of Raft never does.
+//! Runs Raft's disk I/O on a separate thread, so that the Raft executor never blocks.
 
 use std::io;
 use std::path::PathBuf;
@@ -15,14 +15,14 @@ use super::health::Times;
 
 type Work = Box<dyn FnOnce(&RaftFile) + Send>;
 
-/// What the thread is to do.
+/// A command for the disk thread.
 pub(crate) enum Order {
     Do(Work),
-    /// Close the file, and say so.
+    /// Close the file, then notify the sender.
     Close(oneshot::Sender<()>),
 }
 
-/// The Raft file on a thread of its own. Work is done in the sequence in which it was given.
+/// A handle to the thread that owns the Raft file. Jobs run in the order of submission.
 #[derive(Clone, Debug)]
 pub(crate) struct Disk {
     path: PathBuf,
@@ -31,7 +31,7 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// Hands the file to a thread, which ends with the last of these at the latest.
+    /// Moves the file to a new thread, which exits on `close` or when the last handle is dropped.
     pub(crate) fn start(file: RaftFile) -> io::Result<Self> {
         let (disk, given) = Self::new(file.path().to_owned());
         let told = Arc::clone(&disk.times);
@@ -56,7 +56,7 @@ impl Disk {
         Ok(disk)
     }
 
-    /// A disk for whoever does, one after the other, what is given here.
+    /// Creates a handle without a thread. The caller runs the received commands in order.
     pub(crate) fn new(path: PathBuf) -> (Self, Receiver<Order>) {
         let (orders, given) = sync_channel(limits::RAFT_DISK_WORK_MAX);
         let times = Arc::default();
@@ -68,7 +68,8 @@ impl Disk {
         (disk, given)
     }
 
-    /// Does something with the file, and waits for it. Work that was given is done even if nobody waits any more.
+    /// Runs a job on the file and waits for its result. A submitted job runs even if the caller is
+    /// cancelled.
     pub(crate) async fn run<R: Send + 'static>(
         &self,
         work: impl FnOnce(&RaftFile) -> Result<R, FileError> + Send + 'static,
@@ -85,16 +86,16 @@ impl Disk {
         }
     }
 
-    /// How long the work took so far.
+    /// The latency of the jobs so far.
     pub(crate) fn times(&self) -> Times {
         *self.times.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Closes the file after what was given so far.
+    /// Closes the file after the submitted jobs.
     pub(crate) async fn close(&self) {
         let (closed, is_closed) = oneshot::channel();
         if self.orders.try_send(Order::Close(closed)).is_ok() {
-            // Nobody answers if the thread has panicked, and closed the file by that.
+            // There is no reply if the thread panicked, which also closed the file.
             let _ = is_closed.await;
         }
     }

@@ -1,7 +1,8 @@
-//! When a meta node stands for election.
+//! Starts Raft elections, with a pre-vote.
 //!
-//! openraft 0.9 has no vote before the vote, so whoever was cut off, frozen or late would come back with a higher term and depose a leader that
-//! all others hear. Here a node stands only after a majority said that it hears no leader either, and would vote for this node.
+//! openraft 0.9 has no pre-vote, so a node that was partitioned, frozen or late would return with a
+//! higher term and depose a healthy leader. Here a node campaigns only after a majority confirms
+//! that it has no leader either and would vote for this node.
 
 use std::collections::BTreeSet;
 use std::rc::{Rc, Weak};
@@ -15,16 +16,18 @@ use super::node::{ELECTION_MAX, ELECTION_MIN, RaftNode};
 use super::peers::{RaftPeers, Reply, Request, ask_all};
 use super::types::{Instant, LogId, Runtime};
 
-/// How long others may take to say whether they would vote.
+/// How long the other nodes may take to answer a pre-vote.
 const CANVASS_PATIENCE: Duration = Duration::from_millis(200);
-/// A timer that is so late says that this node was not awake: whatever it missed, it was not the leader's silence.
+/// A timer that fires this late means that this node was stalled, so missed heartbeats are not the
+/// leader's fault.
 const LATE: Duration = Duration::from_millis(200);
 
-/// How long an election may take, with a write at each voter, before anybody stands for the next: that would end it.
+/// How long an election may take, including a write on each voter. A new election within this time
+/// would abort it.
 const ELECTION_PATIENCE: Duration = ELECTION_MIN;
 
 impl<P: RaftPeers> RaftNode<P> {
-    /// Stands for election when no leader is heard and a majority would vote for this node.
+    /// Campaigns whenever the leader is silent and the pre-vote succeeds.
     pub(super) async fn stand(node: Weak<Self>) {
         let (mut not_before, mut was_late) = (Instant::now(), false);
         loop {
@@ -38,8 +41,8 @@ impl<P: RaftPeers> RaftNode<P> {
             not_before = Instant::now();
             let is_late = due.elapsed() > LATE;
             if is_late && !was_late {
-                // As if a leader had been heard: what it said meanwhile may just not have been looked at. On a host where everything is late that is
-                // so once.
+                // Act as if a heartbeat had arrived, since one may be waiting unread. On a host
+                // where every timer is late, this applies only once.
                 not_before += ELECTION_MAX;
             } else if !node.is_electing() && node.is_silent() && node.would_win().await {
                 node.elected_at.set(Some(Instant::now()));
@@ -50,7 +53,7 @@ impl<P: RaftPeers> RaftNode<P> {
         }
     }
 
-    /// Stands for election as soon as the others may vote for this node: the leader said that it leads no more.
+    /// Campaigns as soon as the other nodes may vote. Called when the leader steps down.
     pub(super) async fn take_over(self: Rc<Self>) {
         Runtime::sleep_until(self.heard.get() + ELECTION_MAX).await;
         if self.is_silent() && self.would_win().await {
@@ -58,13 +61,14 @@ impl<P: RaftPeers> RaftNode<P> {
         }
     }
 
-    /// When to look next whether a leader is heard. Drawn each time, so that not two nodes stand at once.
+    /// When to check for a silent leader next. Randomized, so that two nodes rarely campaign at
+    /// once.
     fn due(&self, not_before: Instant) -> Instant {
         let config = self.raft.config();
         let drawn = config.new_rand_election_timeout::<Runtime>();
         let spread = Duration::from_millis(drawn).saturating_sub(ELECTION_MIN);
         let heard = match self.metrics.borrow().0.state {
-            // It hears itself.
+            // A leader needs no heartbeat.
             ServerState::Leader => Instant::now(),
             _ => self.heard.get(),
         };
@@ -73,7 +77,7 @@ impl<P: RaftPeers> RaftNode<P> {
         (heard + ELECTION_MAX).max(not_before) + spread
     }
 
-    /// Whether this node stands for election, or said that it would vote for another that does.
+    /// Whether this node recently campaigned or granted a pre-vote.
     fn is_electing(&self) -> bool {
         let began = self.elected_at.get();
         began.is_some_and(|at| at.elapsed() < ELECTION_PATIENCE)
@@ -109,11 +113,12 @@ impl<P: RaftPeers> RaftNode<P> {
         let is_majority =
             |voters: &BTreeSet<u64>| voters.intersection(&willing).count() * 2 > voters.len();
         let configurations = membership.membership().get_joint_config();
-        // A leader may have been heard while the others were asked: it goes on leading because this node heard it.
+        // A heartbeat may have arrived during the pre-vote. The leader then counts on this node's
+        // acknowledgement for its lease.
         configurations.iter().all(is_majority) && self.is_silent()
     }
 
-    /// Whether this node would vote for one whose log ends here. Who heard a leader lately would not.
+    /// Answers a pre-vote from a node whose log ends at `last`. A node with a live leader refuses.
     pub(super) async fn would_vote_for(&self, last: Option<LogId>) -> bool {
         let leads = matches!(self.leadership(), Leadership::Leads { .. });
         let is_silent = self.heard.get().elapsed() >= ELECTION_MAX && !leads;

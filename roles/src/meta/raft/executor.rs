@@ -1,6 +1,7 @@
-//! The Raft core: an executor of its own for this node's part in keeping one truth, so that neither clients nor HTTP make a leader late.
+//! The Raft thread. It has its own executor, so that client and HTTP load cannot delay heartbeats.
 //!
-//! It has links of its own to the other meta nodes. The control executor proposes and is told through two mailboxes.
+//! It has its own links to the other meta nodes. The control executor sends it commands and
+//! receives its events through two mailboxes.
 
 use std::cell::RefCell;
 use std::io;
@@ -27,30 +28,30 @@ use super::node::{JOIN_PATIENCE, RaftNode};
 use super::peers::{RaftPeers, Unreachable};
 use super::proposals::RaftConsensus;
 
-/// All that meta nodes ask of each other.
+/// The link topic of all requests between meta nodes.
 const RAFT: Topic = Topic(1);
-/// How often it says how it is.
+/// How often the Raft status is published.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
-/// How long it waits where the control executor does not take what it is told.
+/// The retry interval while the event mailbox is full.
 const ROOM_EVERY: Duration = Duration::from_millis(10);
 
-/// What the Raft core is started with.
+/// The configuration of the Raft thread.
 #[derive(Clone)]
 pub(crate) struct RaftPlan {
     pub(crate) local: Arc<Local>,
-    /// Where its file is.
+    /// The directory of the Raft file.
     pub(crate) directory: PathBuf,
     pub(crate) charter: Charter,
-    /// Under which entry of the list this node is reached.
+    /// This node's address in the list of meta nodes.
     pub(crate) address: String,
-    /// The other entries.
+    /// The addresses of the other meta nodes.
     pub(crate) others: Vec<String>,
-    /// The CPU that it has for itself, if one is to spare.
+    /// A dedicated CPU, if one is spare.
     pub(crate) cpu: Option<usize>,
 }
 
 impl RaftPlan {
-    /// The same as one more meta node beside these.
+    /// The options for joining `others` as an additional meta node.
     pub(crate) fn among(&self, others: Vec<String>) -> Self {
         let all = others.iter().chain([&self.address]);
         Self {
@@ -61,18 +62,18 @@ impl RaftPlan {
     }
 }
 
-/// What it is asked to do.
+/// A command for the Raft thread.
 enum Order {
     Propose(Proposal, ClusterCommand),
-    /// Have a node taken out of the voters. If that is this one, the core ends.
+    /// Remove a node from the voters. If it is this node, the thread exits.
     Dismiss(NodeId, oneshot::Sender<Result<(), String>>),
-    /// Go on alone from what this node holds.
+    /// Recover the cluster from this node's state alone.
     BeginAnew(oneshot::Sender<Result<Resumed, String>>),
-    /// Hand over what it leads, and end.
+    /// Hand over leadership and exit.
     Stop,
 }
 
-/// The other executors' end of it. Clones are the same.
+/// A handle to the Raft thread for other executors. Clones refer to the same thread.
 #[derive(Clone)]
 pub(crate) struct RaftPort {
     orders: Mailbox<Order>,
@@ -81,7 +82,7 @@ pub(crate) struct RaftPort {
 }
 
 impl RaftPort {
-    /// Starts the core; `ready` is told when its file is read, or why it cannot be.
+    /// Starts the thread. `ready` receives the result of opening the Raft file.
     pub(crate) fn start(
         plan: RaftPlan,
         ready: SyncSender<Result<(), String>>,
@@ -97,7 +98,7 @@ impl RaftPort {
         Ok((port, core.map_err(io::Error::other)?))
     }
 
-    /// Asks for a place for a command; gives it back if too many are under way.
+    /// Proposes a command. Returns the proposal as an error if too many are pending.
     pub(crate) fn propose(
         &self,
         proposal: Proposal,
@@ -107,23 +108,25 @@ impl RaftPort {
         self.orders.put(order).map_err(|_| proposal)
     }
 
-    /// Waits for what is to be told, in its sequence. One task does.
+    /// Waits for the next events, in order. Only one task may call this.
     pub(crate) async fn next(&self) -> impl Iterator<Item = Told> {
         self.told.next().await.into_iter()
     }
 
-    /// How it was a moment ago.
+    /// The most recently published status.
     pub(crate) fn health(&self) -> Option<Health> {
         let health = self.health.lock();
         health.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Has a node taken out of the voters. If that is this one, its core ends, and its vote is forgotten.
+    /// Removes a node from the voters. If it is this node, the thread exits and the Raft file is
+    /// deleted.
     pub(crate) async fn dismiss(&self, node: NodeId) -> Result<(), String> {
         self.order(|answer| Order::Dismiss(node, answer)).await
     }
 
-    /// Has the cluster go on from what this node holds: for when most meta nodes are lost for good.
+    /// Recovers the cluster from this node's state, after a majority of the meta nodes is
+    /// permanently lost.
     pub(crate) async fn begin_anew(&self) -> Result<Resumed, String> {
         self.order(Order::BeginAnew).await
     }
@@ -139,14 +142,14 @@ impl RaftPort {
         answered.await.unwrap_or_else(ended)
     }
 
-    /// Whether both are the same core.
+    /// Whether both handles refer to the same thread.
     pub(crate) fn is(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.health, &other.health)
     }
 
-    /// Has it end in order.
+    /// Requests a graceful stop.
     pub(crate) fn stop(&self) {
-        // There is room for it beyond all proposals.
+        // The mailbox has one more slot than there can be proposals.
         let _ = self.orders.put(Order::Stop);
     }
 
@@ -158,7 +161,7 @@ impl RaftPort {
 
 type Node = RaftNode<LinkPeers>;
 
-/// What stays the same whatever becomes of the node on this core.
+/// The state of the Raft thread that outlives a restart of its Raft node.
 struct Core {
     plan: RaftPlan,
     port: RaftPort,
@@ -172,7 +175,7 @@ async fn run(plan: RaftPlan, port: RaftPort, ready: SyncSender<Result<(), String
         let node = core.start().await?;
         Ok((core, node))
     };
-    // Nobody waits for the word any more only if the node has failed meanwhile.
+    // Sending fails only if startup has already failed elsewhere.
     match started.await {
         Ok((core, node)) => {
             let _ = ready.send(Ok(()));
@@ -197,7 +200,7 @@ impl Core {
         })
     }
 
-    /// The node goes on with what its file holds.
+    /// Starts a Raft node from the file's state.
     async fn start(&self) -> Result<Rc<Node>, String> {
         let plan = &self.plan;
         let me = plan.local.identity().node;
@@ -210,7 +213,7 @@ impl Core {
         let node = RaftNode::start(&plan.directory, me, plan.charter.clone(), peers).await;
         let node = node.map_err(|error| error.to_string())?;
         if let Some((founding, generation)) = node.standing() {
-            // Before anybody is spoken to: the others refuse who is of an earlier generation.
+            // Set before any link opens, because peers refuse a node of an earlier generation.
             let cluster = founding.cluster.0;
             plan.local.belongs_to(cluster, u64::from(generation));
         }
@@ -259,7 +262,7 @@ impl Core {
                             Ok(next) => consensus = RaftConsensus(next),
                             Err(why) => resumed = Err(format!("cannot restart Raft: {why}")),
                         }
-                        // Who is of an earlier generation is refused.
+                        // Reconnecting refuses the peers of earlier generations.
                         self.links.cut_all();
                         let _ = answer.send(resumed);
                     }
@@ -280,7 +283,8 @@ impl Core {
     }
 }
 
-/// Passes on what is told. What finds no room waits here, and what waits in the node beyond its bound becomes one state.
+/// Forwards events to the control executor. While its mailbox is full, events wait in the node's
+/// queue, which collapses into one state when it reaches its bound.
 async fn tell(node: Rc<Node>, port: RaftPort) {
     let mut consensus = RaftConsensus(node);
     loop {
@@ -294,7 +298,7 @@ async fn tell(node: Rc<Node>, port: RaftPort) {
     }
 }
 
-/// Says how the node is, and keeps links to all that vote.
+/// Publishes the node's status periodically and keeps links to all members.
 async fn report(node: Rc<Node>, port: RaftPort, links: Links) {
     while !node.has_ended() {
         port.report(node.health());
@@ -305,7 +309,7 @@ async fn report(node: Rc<Node>, port: RaftPort, links: Links) {
     }
 }
 
-/// Takes what other meta nodes ask.
+/// Serves the requests of other meta nodes.
 #[derive(Default)]
 struct Door(RefCell<Option<Rc<Node>>>);
 
@@ -321,7 +325,7 @@ impl Service for Door {
     fn hear(&self, _: &Rc<Peer>, _: Topic, _: Vec<u8>) {}
 }
 
-/// The other meta nodes, over links.
+/// The Raft transport over peer links.
 struct LinkPeers {
     me: NodeId,
     local: Arc<Local>,

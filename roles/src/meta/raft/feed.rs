@@ -1,4 +1,5 @@
-//! What the machine of this node is to be told, in sequence and with a bound: a machine that does not listen is told of the state as a whole.
+//! The ordered, bounded queue of consensus events. A consumer that falls behind receives the whole
+//! state instead of single commands.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::task::{Context, Poll, Waker};
@@ -7,13 +8,14 @@ use rollcall_core::limits;
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, Founding, Outcome};
 use rollcall_core::meta::consensus::{Leadership, NotCommitted, Place, Proposal, Told};
 
-/// A queue of what happened.
+/// The events that the consumer has not taken yet.
 #[derive(Debug, Default)]
 pub(crate) struct Feed {
     waiting: VecDeque<Told>,
-    /// Up to where commands are, or were, in the queue.
+    /// The highest log index that has been queued.
     place: u64,
-    /// Answers whose command is not there yet: a leader may answer before its word reaches this node.
+    /// Results that wait for their command: the leader may reply before the entry reaches this
+    /// node.
     early: BTreeMap<u64, Vec<(Proposal, Outcome)>>,
     leadership: Leadership,
     standing: Option<(Founding, u32)>,
@@ -21,7 +23,7 @@ pub(crate) struct Feed {
 }
 
 impl Feed {
-    /// A command has its place; `after` is the state with it.
+    /// Queues a committed command. `after` is the state with the command applied.
     pub(crate) fn commit(&mut self, index: u64, command: ClusterCommand, after: &ClusterState) {
         if self.waiting.len() >= limits::CONSENSUS_TOLD_MAX {
             return self.jump(index, after);
@@ -31,17 +33,18 @@ impl Feed {
         self.reach(index, after);
     }
 
-    /// The state is another one: single commands that wait are in it.
+    /// Queues a whole state, which replaces the queued commands.
     pub(crate) fn jump(&mut self, index: u64, state: &ClusterState) {
         let is_kept = |told: &Told| matches!(told, Told::Leadership(_) | Told::Answered(..));
         self.waiting.retain(is_kept);
         let jumped = Told::Jumped(Place(index), Box::new(state.clone()));
-        // Bounded by one: others of its kind have just gone. At the front, as what is answered behind it is in it.
+        // Bounded by one, because earlier states were just removed. It goes first because it
+        // includes the commands of the queued results.
         self.waiting.push_front(jumped);
         self.reach(index, state);
     }
 
-    /// Somebody else leads, or nobody; told only if it is a change. Whether it is.
+    /// Queues a change of leadership. Returns whether it is a change.
     pub(crate) fn lead(&mut self, leadership: Leadership) -> bool {
         if self.leadership == leadership {
             return false;
@@ -58,15 +61,16 @@ impl Feed {
                 return true;
             }
         }
-        // Bounded by two: the first word that nobody has heard, as it may be of a loss, and the last.
+        // Bounded by two: the first unread change, which may be a loss of leadership, and the
+        // latest.
         self.waiting.push_back(Told::Leadership(leadership));
         self.wake();
         true
     }
 
-    /// A proposal was taken at this place, and that is what came of it.
+    /// Queues the outcome of a proposal that was committed at `index`.
     pub(crate) fn answer(&mut self, index: u64, proposal: Proposal, outcome: Outcome) {
-        // Bounded by the proposals under way.
+        // Bounded by the pending proposals.
         self.early
             .entry(index)
             .or_default()
@@ -74,14 +78,14 @@ impl Feed {
         self.release();
     }
 
-    /// A proposal was not taken, as far as is known.
+    /// Queues the failure of a proposal that is not known to be committed.
     pub(crate) fn refuse(&mut self, proposal: Proposal, why: NotCommitted) {
-        // Bounded by the proposals under way.
+        // Bounded by the pending proposals.
         self.waiting.push_back(Told::Answered(proposal, Err(why)));
         self.wake();
     }
 
-    /// Commands up to here are in the queue: what was answered to them may follow.
+    /// Records that commands up to `index` are queued, and releases their results.
     fn reach(&mut self, index: u64, after: &ClusterState) {
         let standing = |founding| (founding, after.generation());
         self.standing = after.founding().map(standing);
@@ -89,12 +93,12 @@ impl Feed {
         self.release();
     }
 
-    /// What is next.
+    /// Takes the next event.
     pub(crate) fn next(&mut self) -> Option<Told> {
         self.waiting.pop_front()
     }
 
-    /// Ready when something is there.
+    /// Ready when the queue is not empty.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if !self.waiting.is_empty() {
             return Poll::Ready(());
@@ -103,7 +107,7 @@ impl Feed {
         Poll::Pending
     }
 
-    /// What was drawn when the cluster began, if it has, and its generation.
+    /// The cluster's founding record and generation, once it is founded.
     pub(crate) fn standing(&self) -> Option<(Founding, u32)> {
         self.standing
     }
@@ -113,7 +117,7 @@ impl Feed {
             && *first.key() <= self.place
         {
             for (proposal, outcome) in first.remove() {
-                // Bounded by the proposals under way.
+                // Bounded by the pending proposals.
                 self.waiting
                     .push_back(Told::Answered(proposal, Ok(outcome)));
             }

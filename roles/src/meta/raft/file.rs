@@ -1,7 +1,8 @@
-//! The Raft file of one meta node: its vote, its log, its newest snapshot. Every call blocks until it is on the medium.
+//! The Raft file of a meta node: its vote, its log and its latest snapshot. Every write blocks
+//! until it is fsynced.
 //!
-//! The state of the meta nodes stands in it once, in the snapshot, beside the position up to which it was applied; what was applied since is
-//! in the log, which a start applies again.
+//! The replicated state is stored only in the snapshot, with its last applied log id. A start
+//! applies the later log entries again.
 
 use std::fmt;
 use std::fs;
@@ -18,24 +19,25 @@ use super::record::{Flaw, seal, unseal};
 use super::types::{LogEntry, LogId, Meta, Vote};
 use crate::meta::database::{ABOUT, Kind, OpenError, about, begin, decode, encode};
 
-/// The file of one node.
+/// The name and format of the Raft file.
 pub(crate) const KIND: Kind = Kind {
     file: "raft.redb",
-    // Raised with every change of how an entry, a vote or the state of the cluster is written.
+    // Increase this whenever the encoding of an entry, a vote or the cluster state changes.
     format: 1,
     oldest_format: 1,
     cache_bytes: 4 << 20,
     remedy: "the file holds the Raft vote and log of this meta node, so never restore an older copy; remove it together with `raft-owner` and \
              `node` to rejoin the cluster as a new node",
 };
-/// Says for which node there was a Raft file, should that be gone: a node that forgot its vote would vote again.
+/// Records which node had a Raft file, to detect its loss. A node that forgot its vote could vote
+/// twice.
 const OWNER_FILE: &str = "raft-owner";
 const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
 const SNAPSHOT: TableDefinition<u64, &[u8]> = TableDefinition::new("snapshot");
-/// Bytes of a snapshot in one record.
+/// The snapshot bytes per record.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// What there is one of: its key, and its place in a record.
+/// A single value: its key in the metadata table, and the index in its record header.
 #[derive(Clone, Copy, Debug)]
 struct Single(&'static str, u64);
 
@@ -45,21 +47,21 @@ const COMMITTED: Single = Single("committed", 3);
 const PURGED: Single = Single("purged", 4);
 const SNAPSHOT_META: Single = Single("snapshot", 5);
 
-/// What a snapshot says about itself.
+/// The metadata and length of the stored snapshot.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Described {
     meta: Meta,
     bytes: u64,
 }
 
-/// The file of one node.
+/// The open Raft file.
 #[derive(Debug)]
 pub(crate) struct RaftFile {
     path: PathBuf,
     database: Database,
 }
 
-/// Why something could not be written or read: the file, and what of it.
+/// A failed read or write, with the file's path.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{path}: {what}")]
 pub(crate) struct FileError {
@@ -67,7 +69,7 @@ pub(crate) struct FileError {
     pub(crate) what: String,
 }
 
-/// What went wrong, before it is known in which file.
+/// A failure before the file's path is attached.
 #[derive(Debug, thiserror::Error)]
 enum Fault {
     #[error("{0}")]
@@ -87,7 +89,7 @@ fn flawed(what: impl fmt::Display) -> impl FnOnce(Flaw) -> Fault {
 }
 
 impl RaftFile {
-    /// Opens the file of this node, which is made if it is not there, and reads all of it once.
+    /// Opens or creates the file of this node and verifies all its content.
     pub(crate) fn open(directory: &Path, node: u64) -> Result<Self, OpenError> {
         let owner = directory.join(OWNER_FILE);
         let failed = |error: io::Error| OpenError::File(owner.clone(), error.into());
@@ -117,12 +119,12 @@ impl RaftFile {
         }
     }
 
-    /// Where it is.
+    /// The path of the file.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Reads everything, so that damage is found before the node takes part.
+    /// Reads everything, so that damage is found before the node takes part in Raft.
     fn check(&self, node: u64) -> Result<(), Fault> {
         match self.single::<u64>(NODE)? {
             Some(owner) if owner == node => {}
@@ -154,12 +156,12 @@ impl RaftFile {
         self.done(self.single(VOTE))
     }
 
-    /// Up to where the log was known to be committed when it was last written.
+    /// The commit index as of the last append.
     pub(crate) fn committed(&self) -> Result<Option<LogId>, FileError> {
         self.done(self.single(COMMITTED))
     }
 
-    /// Up to where the log was forgotten.
+    /// The last purged entry.
     pub(crate) fn purged(&self) -> Result<Option<LogId>, FileError> {
         self.done(self.single(PURGED))
     }
@@ -177,7 +179,7 @@ impl RaftFile {
             .map(|entry| entry.map(|entry| entry.log_id))
     }
 
-    /// The entries of a range as far as they are there, and about so many bytes of them; at least one.
+    /// The existing entries of a range, up to `bytes_max` but at least one.
     pub(crate) fn entries(
         &self,
         range: impl RangeBounds<u64>,
@@ -211,7 +213,7 @@ impl RaftFile {
         self.change(|write| Ok(put(write, VOTE, vote)?))
     }
 
-    /// Appends entries and, with them, up to where the log is known to be committed.
+    /// Appends entries and saves the commit index in the same transaction.
     pub(crate) fn append(
         &self,
         entries: &[LogEntry],
@@ -227,12 +229,12 @@ impl RaftFile {
         })
     }
 
-    /// Takes back the log from this entry on.
+    /// Removes the entries from this index on.
     pub(crate) fn truncate(&self, from: u64) -> Result<(), FileError> {
         self.change(|write| Ok(write.open_table(LOG)?.retain_in(from.., |_, _| false)?))
     }
 
-    /// Forgets the log up to and with this entry.
+    /// Removes the entries up to and including this one.
     pub(crate) fn purge(&self, to: LogId) -> Result<(), FileError> {
         self.change(|write| {
             write
@@ -242,7 +244,7 @@ impl RaftFile {
         })
     }
 
-    /// The newest snapshot.
+    /// The latest snapshot.
     pub(crate) fn snapshot(&self) -> Result<Option<(Meta, Vec<u8>)>, FileError> {
         self.done(self.read_snapshot())
     }
@@ -266,7 +268,7 @@ impl RaftFile {
         Ok(Some((described.meta, data)))
     }
 
-    /// Puts a snapshot in the place of an older one; a newer one stays.
+    /// Saves a snapshot, unless a newer one is stored.
     pub(crate) fn save_snapshot(&self, meta: &Meta, data: &[u8]) -> Result<(), FileError> {
         self.change(|write| {
             let held = self.single::<Described>(SNAPSHOT_META)?;
@@ -277,7 +279,7 @@ impl RaftFile {
         })
     }
 
-    /// Makes a snapshot all that there is: a log that goes on after it.
+    /// Replaces the snapshot and clears the log, which then continues after the snapshot.
     pub(crate) fn begin_with(&self, meta: &Meta, data: &[u8]) -> Result<(), FileError> {
         self.change(|write| {
             put_snapshot(write, meta, data)?;
@@ -290,15 +292,15 @@ impl RaftFile {
         })
     }
 
-    /// Removes the file that this directory has: its node votes no more.
+    /// Deletes the Raft state of a node that has stopped being a voter.
     pub(crate) fn remove(directory: &Path) -> io::Result<()> {
-        // Without the owner's mark a file that is gone is nothing that was lost.
+        // The owner file goes first. Without it, a missing Raft file is not an error.
         [OWNER_FILE, KIND.file]
             .into_iter()
             .try_for_each(|name| fs::remove_file(directory.join(name)))
     }
 
-    /// Whether the node of this directory is a meta node.
+    /// Whether the directory belongs to a meta node.
     pub(crate) fn is_in(directory: &Path) -> bool {
         directory.join(OWNER_FILE).exists()
     }
@@ -315,7 +317,7 @@ impl RaftFile {
             .map_err(flawed(key))
     }
 
-    /// Carries out one change, as a whole or not at all.
+    /// Runs one atomic write transaction.
     fn change(
         &self,
         change: impl FnOnce(&WriteTransaction) -> Result<(), Fault>,
@@ -350,7 +352,7 @@ fn put_snapshot(write: &WriteTransaction, meta: &Meta, data: &[u8]) -> Result<()
     Ok(put(write, SNAPSHOT_META, &described)?)
 }
 
-/// What the file of a new node holds.
+/// Writes the initial content of a new file.
 fn prepare(write: &WriteTransaction, node: u64) -> Result<(), redb::Error> {
     write.open_table(LOG)?;
     write.open_table(SNAPSHOT)?;
@@ -368,7 +370,7 @@ fn put(
     Ok(())
 }
 
-/// The entry that a record of the log holds.
+/// Decodes a log record.
 fn entry(index: u64, bytes: &[u8]) -> Result<LogEntry, Fault> {
     let what = format_args!("log entry {index}");
     let body = unseal(index, bytes).map_err(flawed(what))?;

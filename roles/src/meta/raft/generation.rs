@@ -1,5 +1,7 @@
-//! The way out when most meta nodes are lost for good: what one of them holds is the beginning of a new generation, which it decides alone
-//! until others join it. Whatever the lost ones say, should they come back, is of an earlier generation and is refused.
+//! Recovers a cluster whose majority of meta nodes is permanently lost.
+//!
+//! The state of one node starts a new generation, in which it is the only voter until others join.
+//! If the lost nodes return, they are refused because of their earlier generation.
 
 use std::collections::BTreeMap;
 
@@ -12,19 +14,20 @@ use super::peers::RaftPeers;
 use super::replica::Applied;
 use crate::meta::database::encode;
 
-/// From where a cluster goes on that was begun anew.
+/// The point from which a recovered cluster continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Resumed {
-    /// How often it was begun anew by now.
+    /// How often the cluster has been recovered.
     pub generation: u32,
-    /// Up to this place of the former generation everything counts; what the lost nodes had agreed on after it is lost.
+    /// The last kept log index of the previous generation. Later commits of the lost nodes are
+    /// lost.
     pub place: u64,
-    /// So many of the last places count although it is not known whether a majority had them.
+    /// How many of the last entries were kept although they are not known to be committed.
     pub unsure: u64,
 }
 
 impl<P: RaftPeers> RaftNode<P> {
-    /// Ends this node, and leaves a file with which it decides alone, under this address, when it is started again.
+    /// Stops this node and rewrites its file, so that it restarts as the only voter, at `address`.
     pub async fn begin_anew(&self, address: &str) -> Result<Resumed, String> {
         self.end_raft().await;
         let (me, node) = (self.me, BasicNode::new(address));
@@ -34,7 +37,8 @@ impl<P: RaftPeers> RaftNode<P> {
     }
 }
 
-/// Makes all that a file holds the beginning of a new generation, in which this node alone votes.
+/// Turns the file's whole content into the start of a new generation with this node as the only
+/// voter.
 fn resume(file: &RaftFile, me: u64, node: BasicNode) -> Result<Resumed, FileError> {
     let mut applied = Applied::of(file)?.unwrap_or_default();
     let next = applied.last.map_or(0, |last| last.index + 1);

@@ -1,4 +1,4 @@
-//! How a meta node is, for operators and metrics.
+//! The status of a meta node, for operators and metrics.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,55 +10,56 @@ use rollcall_core::model::names::NodeId;
 use super::node::RaftNode;
 use super::peers::RaftPeers;
 
-/// How long something took each time, in numbers.
+/// The count and total duration of an operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Times {
-    /// How often it was done.
+    /// The number of operations.
     pub count: u64,
-    /// What that took together.
+    /// Their total duration.
     pub total: Duration,
 }
 
 impl Times {
-    /// Once more, and how long it took.
+    /// Records one operation.
     pub fn add(&mut self, took: Duration) {
         self.count += 1;
         self.total += took;
     }
 }
 
-/// How a meta node is.
+/// The status of a meta node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Health {
-    /// Who leads, as far as it knows.
+    /// The leader, as far as this node knows.
     pub leadership: Leadership,
-    /// The term that it is in.
+    /// The current Raft term.
     pub term: u64,
-    /// As a leader: how long ago a majority acknowledged it. Else: how long ago a leader was heard.
+    /// On a leader, the time since a majority acknowledged it. Otherwise the time since the last
+    /// contact with a leader.
     pub silence: Option<Duration>,
-    /// The last place in its log.
+    /// The last index in the log.
     pub written: u64,
-    /// The last place that it has applied.
+    /// The last applied index.
     pub applied: u64,
-    /// Who votes. During a change those of before and after.
+    /// The voters. During a membership change, both the old and the new ones.
     pub voters: Vec<NodeId>,
     /// The cluster address of each meta node, including nodes that are down.
     pub voter_addresses: BTreeMap<NodeId, String>,
-    /// How long the medium took for what it was given.
+    /// The latency of disk operations.
     pub disk: Times,
-    /// What keeps it from taking part.
+    /// The error that stopped Raft on this node.
     pub trouble: Option<String>,
 }
 
 impl Health {
-    /// Whether it can be relied on: it knows a leader, or is one, and can write.
+    /// Whether the node works: it knows a leader or is one, and it can write.
     pub fn is_ready(&self) -> bool {
         self.trouble.is_none() && self.leadership != Leadership::Nobody
     }
 }
 
 impl<P: RaftPeers> RaftNode<P> {
-    /// How this node is.
+    /// The current status of this node.
     pub fn health(&self) -> Health {
         let (metrics, said_at) = &*self.metrics.borrow();
         let acknowledged = metrics.millis_since_quorum_ack.map(Duration::from_millis);

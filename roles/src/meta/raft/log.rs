@@ -1,4 +1,4 @@
-//! The log as Raft asks for it: vote and entries are on the medium before anybody is answered.
+//! openraft's log storage. Votes and entries are fsynced before they are acknowledged.
 
 use std::cell::Cell;
 use std::fmt::Debug;
@@ -13,16 +13,17 @@ use super::disk::Disk;
 use super::file::FileError;
 use super::types::{LogEntry, LogId, StorageError, TypeConfig, Vote};
 
-/// The log of one node.
+/// The Raft log of one node.
 #[derive(Clone, Debug)]
 pub(crate) struct Log {
     disk: Disk,
-    /// Written with the next entries: lost, it is learned again from the leader, so nothing waits for it.
+    /// Saved with the next entries. Nothing waits for it, because the leader resends a lost commit
+    /// index.
     committed: Rc<Cell<Option<LogId>>>,
 }
 
 impl Log {
-    /// The log in this file.
+    /// The log in the file of `disk`.
     pub(crate) fn new(disk: Disk) -> Self {
         Self {
             disk,
@@ -30,7 +31,7 @@ impl Log {
         }
     }
 
-    /// Where it ends.
+    /// The id of the last entry, even if it was purged.
     pub(crate) async fn last(&self) -> Result<Option<LogId>, FileError> {
         let ends = self.disk.run(|file| Ok((file.purged()?, file.last()?)));
         ends.await.map(|(purged, last)| last.or(purged))
@@ -42,7 +43,7 @@ impl Log {
         bytes_max: usize,
     ) -> Result<Vec<LogEntry>, StorageError> {
         let range = (range.start_bound().cloned(), range.end_bound().cloned());
-        // redb takes a range that ends before it begins for a mistake; Raft means that it wants nothing.
+        // redb treats an inverted range as an error, while openraft means an empty range.
         if is_empty(range.0, range.1) {
             return Ok(Vec::new());
         }
@@ -67,7 +68,7 @@ fn is_empty(start: Bound<u64>, end: Bound<u64>) -> bool {
     }
 }
 
-/// What Raft is told of an error: it stops, and the node is not ready.
+/// Converts a file error for openraft, which then stops and leaves the node not ready.
 pub(crate) fn told(
     subject: ErrorSubject<u64>,
     verb: ErrorVerb,

@@ -1,7 +1,9 @@
-//! One meta node: Raft behind the seam `Consensus`.
+//! One meta node: openraft behind the `Consensus` trait.
 //!
-//! openraft decides; here and beside it is what it leaves to us: when to stand for election, who votes, where proposals go, and who leads. That is
-//! only whoever a majority heard within the last election time-out: openraft has a leader lead on alone, and again after a restart.
+//! This module and its siblings add what openraft leaves open: when to campaign, how voters change,
+//! where proposals go, and who counts as the leader. A node counts as the leader only while a
+//! majority has acknowledged it within the election timeout. openraft alone lets an isolated leader
+//! keep leading, even after a restart.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -30,30 +32,32 @@ use super::types::{Instant, LogId, Runtime, TypeConfig};
 use super::validation::Recipient;
 use crate::meta::database::{decode, encode};
 
-/// How often a leader is heard.
+/// The interval of the leader's heartbeats.
 pub(super) const HEARTBEAT: Duration = Duration::from_millis(150);
-/// Who heard a leader within this time votes for nobody else, and stands for no election.
+/// For this long after contact with a leader, a node neither votes for another node nor campaigns.
 pub(super) const ELECTION_MAX: Duration = Duration::from_millis(700);
-/// What is drawn between this and the maximum says how much longer a node waits before it stands: up to 200 ms.
+/// The lower bound of the random election timeout. The excess over it, up to 200 ms, is the extra
+/// delay before a campaign.
 pub(super) const ELECTION_MIN: Duration = Duration::from_millis(500);
-/// A leader that a majority did not acknowledge for so long leads no more: the others may have elected another one after [`ELECTION_MAX`].
+/// A leader without a majority's acknowledgement for this long stops leading, because the others
+/// may elect a new one after [`ELECTION_MAX`].
 const LEADS_FOR: Duration = Duration::from_millis(600);
-/// How long a change of the voters may take, a snapshot for the new one among it.
+/// How long a membership change may take, including a snapshot for the new member.
 pub(super) const JOIN_PATIENCE: Duration = Duration::from_secs(60);
-/// A part of a snapshot is to be written within.
+/// The timeout for one snapshot chunk.
 const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(10);
-/// Commands between two snapshots; so many more are kept for who is behind.
+/// The commands between two snapshots. As many are kept in the log for lagging nodes.
 const SNAPSHOT_EVERY: u64 = 4_096;
 
 type Raft = openraft::Raft<TypeConfig>;
 type Metrics = RaftMetrics<u64, BasicNode>;
 
-/// Why a meta node does not start.
+/// Why a meta node cannot start.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct StartError(String);
 
-/// One meta node. It ends with [`Self::stop`].
+/// One meta node. It runs until [`Self::stop`].
 pub struct RaftNode<P> {
     pub(super) me: u64,
     pub(super) charter: Charter,
@@ -63,19 +67,20 @@ pub struct RaftNode<P> {
     pub(super) peers: Rc<P>,
     pub(super) feed: Rc<RefCell<Feed>>,
     arriving: RefCell<Arriving>,
-    /// When a leader was heard last, or this node began.
+    /// The last contact with a leader, or the start of this node.
     pub(super) heard: Cell<Instant>,
-    /// When the last election began that this node knows of.
+    /// The start of the last election that this node knows of.
     pub(super) elected_at: Cell<Option<Instant>>,
-    /// The newest that openraft said of itself, and when.
+    /// openraft's latest metrics, and the earliest time at which they can have been taken.
     pub(super) metrics: RefCell<(Metrics, Instant)>,
-    /// Where the log ended at the start: a leader that restarts has applied what it acknowledged only from here on.
+    /// The end of the log at startup. A restarted leader must apply up to here before its state
+    /// includes all that it acknowledged.
     began_at: Option<LogId>,
     pub(super) proposals: Cell<usize>,
     pub(super) is_changing: Cell<bool>,
     pub(super) is_drawing: Cell<bool>,
     is_in_trouble: Cell<bool>,
-    /// It has handed leadership over, and takes it no more.
+    /// The node has stepped down and does not campaign again.
     pub(super) is_leaving: Cell<bool>,
     pub(super) has_ended: Cell<bool>,
 }
@@ -89,17 +94,17 @@ fn config() -> Config {
         election_timeout_max: milliseconds(ELECTION_MAX),
         install_snapshot_timeout: milliseconds(SNAPSHOT_PATIENCE),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_EVERY),
-        // Above the policy, so that what a snapshot leaves can be sent as entries.
+        // Above the snapshot policy, so that the log kept after a snapshot can be sent as entries.
         replication_lag_threshold: 2 * SNAPSHOT_EVERY,
         max_in_snapshot_log_to_keep: SNAPSHOT_EVERY,
-        // It does not ask before it stands: we do.
+        // openraft has no pre-vote, so the `election` module triggers elections.
         enable_elect: false,
         ..Config::default()
     }
 }
 
 impl<P: RaftPeers> RaftNode<P> {
-    /// Goes on with what is in this directory. Node ids are drawn once and never used again for an empty directory.
+    /// Starts from the Raft file in `directory`. An empty directory must come with a new node id.
     pub async fn start(
         directory: &Path,
         me: NodeId,
@@ -116,7 +121,7 @@ impl<P: RaftPeers> RaftNode<P> {
         Self::go_on(disk, me, charter, peers).await
     }
 
-    /// Goes on with what is on this disk.
+    /// Starts from an open Raft file.
     pub(super) async fn go_on(
         disk: Disk,
         me: NodeId,
@@ -157,7 +162,7 @@ impl<P: RaftPeers> RaftNode<P> {
         Ok(node)
     }
 
-    /// Ends it and closes its file; what it was told is on the medium already.
+    /// Stops Raft and closes the file. Everything acknowledged is already fsynced.
     pub async fn stop(&self) {
         self.end_raft().await;
         self.disk.close().await;
@@ -170,14 +175,16 @@ impl<P: RaftPeers> RaftNode<P> {
         }
     }
 
-    /// Who leads, as far as this node knows.
+    /// The leader, as far as this node knows.
     pub fn leadership(&self) -> Leadership {
         self.judge()
     }
 
-    /// What keeps this node from taking part, with the file that is at fault; it is not ready then.
+    /// The error that stopped Raft on this node, with the affected file. The node is then not
+    /// ready.
     pub fn trouble(&self) -> Option<String> {
-        // The newest word, as whoever asks may do so before `watch` has looked: once Raft has ended there is nothing to wait for.
+        // Read the newest metrics, because the caller may run before `watch` has seen them. Once
+        // Raft has stopped, there is nothing to wait for.
         let newest = self.raft.metrics();
         let newest = newest.borrow();
         let is_wanted = !self.has_ended.get();
@@ -185,13 +192,13 @@ impl<P: RaftPeers> RaftNode<P> {
         trouble.filter(|_| is_wanted).map(ToString::to_string)
     }
 
-    /// Answers what another meta node asks.
+    /// Serves a request from another meta node.
     pub async fn serve(self: &Rc<Self>, request: &[u8]) -> Result<Vec<u8>, Malformed> {
         let request = decode(request).filter(|request| self.recipient().accepts(request));
         let reply = match request.ok_or(Malformed)? {
             Request::Introduce => Reply::Introduce(self.introduction()),
             Request::Append(request) => {
-                // Heard when it comes, as writing it may take long, and again when that is done.
+                // Record the contact on arrival, because the write may be slow, and again after it.
                 if request.vote >= self.raft.metrics().borrow().vote {
                     self.heard.set(Instant::now());
                 }
@@ -231,8 +238,8 @@ impl<P: RaftPeers> RaftNode<P> {
         }
     }
 
-    /// Hands leadership over, if this node leads, and takes it no more: for a node that is about to stop. Nothing is lost by it, and nobody waits
-    /// longer than the others must before they may vote.
+    /// Hands over leadership before a stop, and never campaigns again. No entry is lost, and the
+    /// new leader is elected as soon as the other nodes may vote.
     pub async fn step_down(&self) {
         self.is_leaving.set(true);
         let Some(best) = self.most_advanced() else {
@@ -243,11 +250,11 @@ impl<P: RaftPeers> RaftNode<P> {
         let mut metrics = self.raft.metrics();
         let led = metrics.wait_for(|metrics| metrics.current_leader != Some(self.me));
         let _ = Runtime::timeout(3 * ELECTION_MAX, led).await;
-        // Where nobody else could be elected the cluster keeps its leader until it is gone.
+        // If no other node could be elected, this node keeps leading until it exits.
         self.raft.runtime_config().heartbeat(true);
     }
 
-    /// The follower that has most of the log, if this node leads.
+    /// The voter with the most replicated log, if this node leads.
     fn most_advanced(&self) -> Option<u64> {
         let (metrics, _) = &*self.metrics.borrow();
         let voters: BTreeSet<_> = metrics.membership_config.voter_ids().collect();
@@ -257,12 +264,12 @@ impl<P: RaftPeers> RaftNode<P> {
         best.map(|(id, _)| *id)
     }
 
-    /// Waits until there is something to be told.
+    /// Waits until an event is queued.
     pub async fn told(&self) {
         poll_fn(|cx| self.feed.borrow_mut().poll(cx)).await;
     }
 
-    /// Follows what openraft says of itself.
+    /// Tracks openraft's metrics.
     async fn watch(node: Weak<Self>) {
         let Some(mut metrics) = node.upgrade().map(|node| node.raft.metrics()) else {
             return;
@@ -275,9 +282,10 @@ impl<P: RaftPeers> RaftNode<P> {
                 return;
             };
             if changed.is_ok() {
-                // Held for as long as it takes to copy it: openraft waits for it.
+                // Borrow only for the clone, because openraft blocks on this lock.
                 let newest = metrics.borrow_and_update().clone();
-                // It was said after the last look, perhaps right after: a node that was frozen may have slept since.
+                // Use the time of the previous check. The metrics may be that old if this node was
+                // frozen since.
                 node.metrics.replace((newest, looked_at));
             }
             looked_at = Instant::now();
@@ -289,7 +297,7 @@ impl<P: RaftPeers> RaftNode<P> {
         }
     }
 
-    /// Does what follows from who leads, and tells what operators want to know.
+    /// Acts on the current leadership and logs changes and fatal errors.
     fn follow(self: &Rc<Self>) {
         let leadership = self.judge();
         let has_changed = self.feed.borrow_mut().lead(leadership);
@@ -348,14 +356,14 @@ impl<P: RaftPeers> RaftNode<P> {
         described.collect::<Vec<_>>().join(", ")
     }
 
-    /// How long what this node just judged stays true where nothing is heard.
+    /// How long the current view of the leadership stays valid without further messages.
     fn holds_for(&self) -> Duration {
         let (metrics, said_at) = &*self.metrics.borrow();
         let rest = match metrics.millis_since_quorum_ack {
             Some(age) => LEADS_FOR.checked_sub(Duration::from_millis(age) + said_at.elapsed()),
             None => ELECTION_MAX.checked_sub(self.heard.get().elapsed()),
         };
-        // Where it has ended, a leader that is heard again is no change that openraft tells of.
+        // After expiry, poll: openraft does not signal that the same leader is back in contact.
         rest.filter(|rest| !rest.is_zero()).unwrap_or(HEARTBEAT)
     }
 

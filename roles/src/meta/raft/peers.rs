@@ -1,4 +1,4 @@
-//! What meta nodes say to each other, over whatever carries bytes between them.
+//! The messages between meta nodes, and openraft's network layer on top of any byte transport.
 
 use std::future::{Future, poll_fn};
 use std::iter;
@@ -26,21 +26,21 @@ use super::types::{LogId, Meta, Runtime, Snapshot, TypeConfig, Vote};
 use super::validation::{decode_reply, variant_of};
 use crate::meta::database::encode;
 
-/// How long no word is sent to a node that could not be reached. openraft's own half a second is longer than an election.
+/// The pause after a node was unreachable. openraft's default of 500 ms is longer than an election.
 const BACK_OFF: Duration = Duration::from_millis(50);
-/// How often a snapshot is sent from its beginning before the matter is left to Raft.
+/// How often a snapshot transfer starts over before the error goes to openraft.
 const SNAPSHOT_TRIES: usize = 3;
 
-/// Carries requests to other meta nodes: connections between nodes, or a network made up for a test.
+/// Carries requests to other meta nodes: over peer links, or over a simulated network in tests.
 pub trait RaftPeers: 'static {
-    /// Brings a request to a node and its answer back. Whoever calls limits the time.
+    /// Sends a request and returns the response. The caller applies the timeout.
     fn call(
         &self,
         to: NodeId,
         request: Vec<u8>,
     ) -> impl Future<Output = Result<Vec<u8>, Unreachable>>;
 
-    /// Which node answers at an address of the list, if one does; it may be this one.
+    /// The node at a configured address, if it is reachable. It may be this node.
     fn at(&self, address: &str) -> Option<NodeId>;
 
     /// The name of a node for log messages, if it is known. It may be this node.
@@ -49,37 +49,37 @@ pub trait RaftPeers: 'static {
     }
 }
 
-/// There is no way to a node, or its answer was lost with the way.
+/// There is no connection to the node, or it was lost before the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("peer unreachable")]
 pub struct Unreachable;
 
-/// Bytes that are no message of a meta node, or not the answer to what was asked.
+/// The bytes are not a valid Raft message, or not the response to the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid Raft message")]
 pub struct Malformed;
 
-/// What one meta node asks of another.
+/// A request from one meta node to another.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// Who are you, and what were you given?
+    /// Asks for the node's id and configuration.
     Introduce,
     Append(AppendEntriesRequest<TypeConfig>),
     Vote(VoteRequest<u64>),
-    /// Would you vote for me, whose log ends here? Nothing changes by it.
+    /// A pre-vote with the sender's last log id. It changes neither term nor vote.
     Canvass(Option<LogId>),
     Piece(Piece),
-    /// Give this command a place, as leader.
+    /// Asks the leader to commit a command.
     Propose(ClusterCommand),
-    /// I lead no more: stand for election.
+    /// The leader steps down and asks the recipient to campaign.
     TakeOver,
-    /// Take me in, as leader.
+    /// Asks the leader to add the sender as a member.
     Join(u64, BasicNode),
-    /// Take this node out of the voters, as leader.
+    /// Asks the leader to remove a voter.
     Dismiss(u64),
 }
 
-/// What it answers.
+/// The response to the request of the same name.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Reply {
     Introduce(Introduction),
@@ -93,48 +93,48 @@ pub(crate) enum Reply {
     Dismiss(Result<(), Declined>),
 }
 
-/// Part of a snapshot.
+/// A chunk of a snapshot.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Piece {
     pub(crate) vote: Vote,
     pub(crate) meta: Meta,
-    /// How long the whole is.
+    /// The length of the whole snapshot.
     pub(crate) total: u64,
-    /// Where this part begins.
+    /// The offset of this chunk.
     pub(crate) at: u64,
     #[serde(with = "serde_bytes")]
     pub(crate) bytes: Vec<u8>,
 }
 
-/// What became of a part of a snapshot.
+/// The response to a snapshot chunk.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Arrived {
-    /// The next one, please.
+    /// Send the next chunk.
     Next,
-    /// What is before it is not here: begin anew.
+    /// An earlier chunk is missing: start over.
     Again,
-    /// It was the last one, or of no use.
+    /// The snapshot is complete, or was rejected.
     Done(Box<Result<SnapshotResponse<u64>, Fatal<u64>>>),
 }
 
-/// Why a node does not do what only a leader may.
+/// Why a node declines a request that only the leader can serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub(crate) enum Declined {
-    /// It does not lead, but perhaps this one does.
+    /// The node is not the leader. Holds the leader's id, if it is known.
     #[error("no Raft leader")]
     NotLeader(Option<u64>),
-    /// Another change is under way.
+    /// Another membership change is in progress.
     #[error("another Raft membership change is in progress; retry shortly")]
     Busy,
-    /// It may be done yet.
+    /// The request may still take effect.
     #[error("no response from a majority of the meta nodes; the change may still take effect")]
     Unknown,
-    /// Nobody would be left who votes.
+    /// No voter would remain.
     #[error("cannot remove the last meta node")]
     Last,
 }
 
-/// Asks a node; an answer counts only within `patience`.
+/// Sends a request and waits for the response until the timeout.
 pub(crate) async fn ask<P: RaftPeers>(
     peers: &P,
     to: u64,
@@ -146,11 +146,11 @@ pub(crate) async fn ask<P: RaftPeers>(
     let answer = peers.call(NodeId(to), encoded);
     let answer = Runtime::timeout(patience, answer).await;
     let bytes = answer.map_err(|_| Unreachable)??;
-    // An answer that cannot be read is as good as none.
+    // An invalid response counts as no response.
     decode_reply(request, variant, &bytes).ok_or(Unreachable)
 }
 
-/// Asks several nodes the same at the same time, and gives what was answered within `patience`.
+/// Sends a request to several nodes concurrently and returns the responses that arrive in time.
 pub(crate) async fn ask_all<P: RaftPeers>(
     peers: &Rc<P>,
     nodes: impl Iterator<Item = u64>,
@@ -173,7 +173,7 @@ pub(crate) async fn ask_all<P: RaftPeers>(
     replies
 }
 
-/// Makes the way to each other meta node.
+/// Creates the client for each other meta node.
 pub(crate) struct Ways<P>(pub(crate) Rc<P>);
 
 impl<P: RaftPeers> RaftNetworkFactory<TypeConfig> for Ways<P> {
@@ -188,11 +188,11 @@ impl<P: RaftPeers> RaftNetworkFactory<TypeConfig> for Ways<P> {
     }
 }
 
-/// The way to one other meta node.
+/// The client for one other meta node.
 pub(crate) struct Way<P> {
     peers: Rc<P>,
     to: u64,
-    /// The last entry that the node acknowledged on this way.
+    /// The last entry that the node acknowledged to this client.
     matched: Option<LogId>,
 }
 
@@ -212,7 +212,7 @@ impl<P: RaftPeers> Way<P> {
         RPCError::RemoteError(RemoteError::new(self.to, error))
     }
 
-    /// Sends all pieces, as often as it must.
+    /// Sends all chunks of a snapshot, and starts over if the recipient asks for that.
     async fn send(
         &self,
         vote: Vote,

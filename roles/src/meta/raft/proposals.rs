@@ -1,4 +1,4 @@
-//! Proposals: from the machine of any node to whoever leads, and back as an answer.
+//! Routes a proposal from any meta node to the leader, and the result back.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,10 +14,10 @@ use super::node::{HEARTBEAT, RaftNode};
 use super::peers::{Declined, RaftPeers, Reply, Request, ask};
 use super::types::{Instant, Runtime};
 
-/// How long a proposal may take before it is told that nothing is known of it.
+/// After this time the outcome of a proposal is reported as unknown.
 const PROPOSAL_PATIENCE: Duration = Duration::from_secs(5);
 
-/// Raft as the machine of this node sees it.
+/// The `Consensus` implementation of a meta node.
 pub struct RaftConsensus<P>(pub Rc<RaftNode<P>>);
 
 impl<P: RaftPeers> Consensus for RaftConsensus<P> {
@@ -45,7 +45,7 @@ impl<P: RaftPeers> Consensus for RaftConsensus<P> {
 }
 
 impl<P: RaftPeers> RaftNode<P> {
-    /// Gives a command its place, if this node leads.
+    /// Commits a command if this node is the leader.
     pub(super) async fn place(&self, command: ClusterCommand) -> Result<(u64, Outcome), Declined> {
         if !matches!(self.leadership(), Leadership::Leads { .. }) {
             return Err(Declined::NotLeader(self.metrics.borrow().0.current_leader));
@@ -56,7 +56,7 @@ impl<P: RaftPeers> RaftNode<P> {
                 let outcome = written.data.expect("a command has an outcome");
                 Ok((written.log_id.index, outcome))
             }
-            // Said only of what was not written, or was taken back by another leader.
+            // Returned only if the entry was not written, or another leader truncated it.
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to)))) => {
                 Err(Declined::NotLeader(to.leader_id))
             }
@@ -64,7 +64,7 @@ impl<P: RaftPeers> RaftNode<P> {
         }
     }
 
-    /// Finds whoever leads, and has it give a command its place.
+    /// Commits a command through the leader, retrying while there is none.
     async fn place_anywhere(
         &self,
         command: ClusterCommand,

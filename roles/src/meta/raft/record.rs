@@ -1,36 +1,36 @@
-//! A record of the Raft file: which it is, what it says, and a checksum over both.
+//! A record of the Raft file: an index, a body, and a checksum over both.
 //!
 //! ```text
-//! crc32 of the rest: 4 │ place: 8 │ body
+//! crc32 of the rest: 4 │ index: 8 │ body
 //! ```
-//! redb's own checksums are of pages; these also find a record that is whole but stands in the place of another.
+//! redb checksums pages. The record's index also detects an intact record under the wrong key.
 
-/// Checksum and place.
+/// The length of the checksum and the index.
 const HEAD: usize = 4 + 8;
 
-/// Why a record cannot be used.
+/// Why a record is invalid.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Flaw {
-    /// It has fewer bytes than its head.
+    /// The record is shorter than its header.
     #[error("has {0} bytes, less than its {HEAD}-byte header")]
     Short(usize),
-    /// It has changed since it was written.
+    /// The record changed after it was written.
     #[error("has checksum {found:08x}, expected {written:08x}")]
     Checksum {
-        /// What it says.
+        /// The stored checksum.
         written: u32,
-        /// What it has.
+        /// The computed checksum.
         found: u32,
     },
-    /// It was written for another place.
+    /// The record was written for another index.
     #[error("was written for index {0}")]
     Place(u64),
-    /// What it says is none of what is written there.
+    /// The body cannot be decoded.
     #[error("cannot be decoded")]
     Content,
 }
 
-/// The record of this body.
+/// Builds the record for a body.
 pub(crate) fn seal(place: u64, body: &[u8]) -> Vec<u8> {
     let mut bytes = vec![0; HEAD];
     bytes[4..].copy_from_slice(&place.to_le_bytes());
@@ -40,7 +40,7 @@ pub(crate) fn seal(place: u64, body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// The body of the record that was written for this place.
+/// Verifies a record against its expected index and returns the body.
 pub(crate) fn unseal(place: u64, bytes: &[u8]) -> Result<&[u8], Flaw> {
     let (Some((written, rest)), Some(body)) = (bytes.split_first_chunk(), bytes.get(HEAD..)) else {
         return Err(Flaw::Short(bytes.len()));

@@ -1,4 +1,5 @@
-//! The replicated state as Raft asks for it: commands are applied in memory, snapshots are made and read beside the executor.
+//! openraft's state machine. Commands are applied in memory; snapshots are encoded and decoded on
+//! the disk thread.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -15,7 +16,7 @@ use super::log::told;
 use super::types::{LogEntry, LogId, Membership, Meta, Snapshot, StorageError, TypeConfig};
 use crate::meta::database::{decode, encode};
 
-/// What one node has applied.
+/// The applied state, with its last log id and membership.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Applied {
     pub(super) last: Option<LogId>,
@@ -24,13 +25,13 @@ pub(super) struct Applied {
 }
 
 impl Applied {
-    /// What the newest snapshot of a file holds.
+    /// Loads the latest snapshot of a file.
     pub(super) fn of(file: &RaftFile) -> Result<Option<Self>, FileError> {
         let held = file.snapshot()?;
         held.map(|(meta, data)| read(file, meta, &data)).transpose()
     }
 
-    /// Takes the next entry of the log; tells what came of its command.
+    /// Applies the next log entry and returns the outcome of its command.
     pub(super) fn take(&mut self, entry: &LogEntry) -> Option<Outcome> {
         self.last = Some(entry.log_id);
         match &entry.payload {
@@ -55,7 +56,7 @@ impl Applied {
     }
 }
 
-/// The state of one node.
+/// The state machine of one node.
 #[derive(Debug)]
 pub(crate) struct Replica {
     disk: Disk,
@@ -64,7 +65,7 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    /// The state that the newest snapshot of this file holds; `feed` is told what becomes of it.
+    /// Loads the latest snapshot. `feed` receives that state and every later change.
     pub(crate) async fn load(disk: Disk, feed: Rc<RefCell<Feed>>) -> Result<Self, FileError> {
         let held = disk.run(Applied::of).await?;
         let mut replica = Self {
@@ -94,7 +95,7 @@ impl Replica {
     }
 }
 
-/// What a snapshot holds.
+/// Decodes a snapshot.
 fn read(file: &RaftFile, meta: Meta, data: &[u8]) -> Result<Applied, FileError> {
     let state = decode(data).ok_or_else(|| FileError {
         path: file.path().to_owned(),
@@ -124,7 +125,7 @@ impl RaftStateMachine<TypeConfig> for Replica {
     async fn get_snapshot_builder(&mut self) -> Self::SnapshotBuilder {
         Builder {
             disk: self.disk.clone(),
-            // Values are shared, not copied.
+            // The clone shares the stored values.
             applied: self.applied.clone(),
         }
     }
@@ -158,7 +159,7 @@ impl RaftStateMachine<TypeConfig> for Replica {
     }
 }
 
-/// Makes one snapshot of the state as it was when this was made.
+/// Builds a snapshot of the state at the time of its creation.
 #[derive(Debug)]
 pub(crate) struct Builder {
     disk: Disk,

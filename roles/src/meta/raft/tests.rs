@@ -1,4 +1,5 @@
-//! The store before openraft's own judges, and whole nodes with each other: on glommio with their real files, and simulated.
+//! Runs openraft's storage test suite. The submodules test whole nodes, on a real executor with
+//! real files and in a simulation.
 
 mod cluster;
 pub(super) mod runtime;

@@ -1,4 +1,4 @@
-//! The types that Raft is told to work with.
+//! openraft's type configuration, and aliases for its generic types.
 
 use bytes::Bytes;
 use openraft::{AsyncRuntime, BasicNode, Entry, SnapshotMeta, StoredMembership};
@@ -11,10 +11,10 @@ pub(crate) use rollcall_io::raft_runtime::ExecutorRuntime as Runtime;
 pub(crate) use super::tests::runtime::Runtime;
 
 openraft::declare_raft_types!(
-    /// Raft over the commands of a cluster.
+    /// Raft over cluster commands.
     pub(crate) TypeConfig:
         D = ClusterCommand,
-        // Nothing came of what is not a command: the first entry of a leader, a change of the voters.
+        // `None` for entries that are not commands: a leader's first entry and membership changes.
         R = Option<Outcome>,
         NodeId = u64,
         Node = BasicNode,
@@ -23,7 +23,7 @@ openraft::declare_raft_types!(
         AsyncRuntime = Runtime,
 );
 
-/// A time on the clock of Raft.
+/// A time on Raft's clock.
 pub(crate) type Instant = <Runtime as AsyncRuntime>::Instant;
 pub(crate) type LogId = openraft::LogId<u64>;
 pub(crate) type Vote = openraft::Vote<u64>;

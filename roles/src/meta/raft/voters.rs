@@ -1,4 +1,5 @@
-//! Who votes: new meta nodes are taken in one at a time, in the place of wiped ones, and others are taken out when operators say so.
+//! Raft membership changes, one at a time: adds meta nodes, replaces wiped ones, and removes voters
+//! at an operator's request.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -12,10 +13,11 @@ use super::peers::{Declined, RaftPeers, Reply, Request, ask};
 use super::types::{Instant, Runtime};
 
 impl<P: RaftPeers> RaftNode<P> {
-    /// Joins the cluster that a node belongs to, under this address; whether it was taken in. If not, it may ask again.
+    /// Asks to join the cluster of `via` at `address`. Returns whether it succeeded; the caller may
+    /// retry.
     pub async fn join(&self, via: NodeId, address: &str) -> bool {
         let (mut to, mut hops) = (via.0, 0);
-        // A member that does not lead names the leader, which may have changed meanwhile.
+        // A follower names the leader, which may have changed again.
         while hops < 3 {
             let request = Request::Join(self.me, BasicNode::new(address));
             match ask(&*self.peers, to, &request, JOIN_PATIENCE).await {
@@ -28,7 +30,7 @@ impl<P: RaftPeers> RaftNode<P> {
         false
     }
 
-    /// Has a node taken out of the voters by whoever leads. This one hands leadership over before, if it is about itself.
+    /// Has the leader remove a voter. A node that removes itself hands over leadership first.
     pub(crate) async fn dismiss(&self, id: NodeId) -> Result<(), Declined> {
         if id.0 == self.me {
             self.step_down().await;
@@ -57,12 +59,13 @@ impl<P: RaftPeers> RaftNode<P> {
         dismissed
     }
 
-    /// Takes a node in, if this one leads: it learns, and votes once it is level, in the place of whoever had its address.
+    /// On the leader, adds a node as a learner and promotes it once it has caught up. It replaces
+    /// any member with the same address.
     pub(super) async fn admit(&self, id: u64, node: BasicNode) -> Result<(), Declined> {
         self.one_at_a_time(self.change(id, node)).await
     }
 
-    /// Takes a node out, if this one leads. The leader is never removed.
+    /// On the leader, removes a voter. The leader itself is never removed.
     pub(super) async fn expel(&self, id: u64) -> Result<(), Declined> {
         self.one_at_a_time(async {
             let held = self.metrics.borrow().0.membership_config.clone();
@@ -105,7 +108,7 @@ impl<P: RaftPeers> RaftNode<P> {
         let held = self.metrics.borrow().0.membership_config.clone();
         let is_same = |(other, held): &(&u64, &BasicNode)| **other != id && held.addr == node.addr;
         let replaced: BTreeSet<_> = held.nodes().filter(is_same).map(|(id, _)| *id).collect();
-        // The leader is never removed: somebody else gave its address for his own.
+        // The joining node claims the leader's address, and the leader is never removed.
         if replaced.contains(&self.me) {
             return Err(Declined::Unknown);
         }
@@ -133,7 +136,7 @@ impl<P: RaftPeers> RaftNode<P> {
         votes.map(drop).map_err(|_| Declined::Unknown)
     }
 
-    /// Ends a change of the voters that a former leader left halfway.
+    /// Completes a membership change that a previous leader left in the joint configuration.
     pub(super) fn finish_change(self: &Rc<Self>, leadership: Leadership) {
         let halfway = {
             let (metrics, _) = &*self.metrics.borrow();

@@ -1,4 +1,4 @@
-//! Restarts, damage and a full disk, with the real file.
+//! Tests the settings file with restarts, damage and a full disk.
 
 use std::fs;
 use std::net::IpAddr;
@@ -78,7 +78,7 @@ fn every_kind() -> Vec<MetaCommand> {
     commands
 }
 
-/// The bytes of these commands, one after the other, and of the state behind them.
+/// The encoding of these commands, followed by that of the resulting state.
 fn written(commands: Vec<MetaCommand>) -> Vec<u8> {
     let mut state = MetaState::default();
     let mut written = Vec::new();
@@ -90,7 +90,7 @@ fn written(commands: Vec<MetaCommand>) -> Vec<u8> {
     written
 }
 
-/// A file of another format, with such a state in it.
+/// Overwrites the file's format version and, optionally, its state.
 fn disguise(database: &Database, format: u32, state: Option<&[u8]>) {
     let write = begin(database).expect("a transaction");
     let mut about = write.open_table(ABOUT).expect("a table");
@@ -104,7 +104,7 @@ fn disguise(database: &Database, format: u32, state: Option<&[u8]>) {
     write.commit().expect("room");
 }
 
-/// What the file says of its format.
+/// The format version in the file.
 fn format_of(directory: impl AsRef<Path>) -> u32 {
     let database = KIND
         .reopen(&directory.as_ref().join(KIND.file))
@@ -136,7 +136,7 @@ fn every_command_is_there_after_a_restart() {
 
     for command in every_kind() {
         carry_out(&mut operators, &mut state, command);
-        // As a killed process leaves it: what is in the file now, without an orderly close.
+        // A copy without a clean close is what a killed process leaves.
         let copy = self::directory();
         fs::copy(operators.path.as_path(), copy.path().join(KIND.file)).expect("room");
         assert_eq!(reopened(&copy), state);
@@ -146,8 +146,8 @@ fn every_command_is_there_after_a_restart() {
     assert_eq!(reopened(&directory), state);
 }
 
-/// A file must stay readable: who changes how a command or the state is written raises `KIND.format`, reads the older one too, and writes here
-/// what is so now.
+/// Existing files must stay readable. If the encoding of a command or the state changes, increase
+/// `SPEC.format`, keep reading the older format, and update the values here.
 #[test]
 fn the_format_is_what_it_was() {
     let written = written(every_kind());
@@ -166,7 +166,7 @@ fn the_bytes_of_the_format_before_are_read() {
         state.apply(command).expect("a good command");
     }
 
-    // What it wrote is what is written today, but for the map of nothing at the end.
+    // Format 1 is format 2 without the empty map at the end.
     let mut before = written(every_kind_before());
     assert_eq!(before.split_off(before.len() - 8), [0; 8]);
     assert_eq!(
@@ -183,7 +183,7 @@ fn the_bytes_of_the_format_before_are_read() {
     let (mut operators, held) = Operators::open(directory.path()).expect("a file from before");
     assert_eq!(held, state);
     for command in every_kind() {
-        // The values are as new as they can be: those two are refused.
+        // The two `Put` commands repeat their versions and are refused.
         if state.apply(command.clone()).is_ok() {
             operators.record(&command, &state).expect("room");
         }
@@ -376,7 +376,7 @@ fn a_changed_byte_behind_a_kill_loses_no_command_without_a_word() {
         carry_out(&mut operators, &mut state, command);
     }
     let path = directory.path().join(KIND.file);
-    // As a killed process leaves it.
+    // The file as a killed process leaves it.
     let killed = fs::read(&path).expect("a file");
     drop(operators);
 

@@ -33,13 +33,13 @@ impl admin::Node for Control {
     fn facts(&self) -> Facts {
         let member = self.member.get();
         let mut troubles: Vec<_> = self.degraded_cores.borrow().values().cloned().collect();
-        // All cores may have the same.
+        // Several cores may report the same reason.
         troubles.dedup();
         troubles.extend(member.and_then(|member| member.trouble()));
         troubles.extend(self.tls.trouble());
         Facts {
             phase: self.phase.get(),
-            // Operators may change what it does.
+            // Operators can change the roles at runtime.
             roles: member.map_or(self.facts.roles, |it| it.me().roles),
             troubles,
             welcome: member.map_or_else(Welcome::default, |it| it.welcome(it.me().id)),
@@ -63,12 +63,12 @@ impl admin::Node for Control {
     }
 
     fn rest(&self) -> Pending<()> {
-        // A core may be waiting for this very CPU.
+        // A core may be waiting for this CPU.
         std::thread::yield_now();
         // The reply arrives after the kernel has woken `run` for another iteration.
         let reply = self.cores.ping_self();
         Box::pin(async {
-            // None comes where the node has stopped meanwhile.
+            // No reply arrives if the node has stopped.
             let _ = reply.await;
         })
     }
@@ -169,7 +169,7 @@ impl admin::Node for Control {
     }
 }
 
-/// What a node is, before it serves.
+/// The facts of a node that does not serve yet.
 pub(crate) fn initial_facts(
     config: &crate::config::Config,
     cores: u16,

@@ -1,4 +1,5 @@
-//! What a core wants to know, or have done, for a client of its own, and only others can tell.
+//! Serves the requests that a data core cannot answer alone, because they need other cores or other
+//! nodes.
 
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -14,7 +15,7 @@ use crate::runtime::messages::{Ask, AskResponse};
 use crate::session::nacos::persistent;
 
 impl Control {
-    /// What a core wants to know for a client.
+    /// Serves one request. Returns `None` if no response is available.
     pub(super) async fn answer(self: Rc<Self>, ask: Ask) -> Option<AskResponse> {
         Some(match ask {
             Ask::Services(of) => AskResponse::Services(admin::service_names(self as _, of).await?),
@@ -30,7 +31,7 @@ impl Control {
         })
     }
 
-    /// Has a persistent instance stored for a client of Nacos, or removed, whatever was there.
+    /// Stores or removes a persistent Nacos instance, with a version above the stored one.
     async fn store_persistent(
         &self,
         client: IpAddr,

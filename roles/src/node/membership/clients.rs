@@ -1,4 +1,5 @@
-//! How many clients each node has, as the leader hears it with their leases; and what this node does to have as many as the others.
+//! Counts the clients of each node and rebalances them. The leader receives the counts with the
+//! lease renewals.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -17,20 +18,22 @@ use super::member::Member;
 /// Upper bound for the client count that a peer reports, so that sums over all nodes cannot overflow.
 const REPORTED_CLIENTS_MAX: u64 = u32::MAX as u64;
 
-/// What this node knows of clients.
+/// The client counts that this node knows.
 pub(super) struct Clients {
-    /// How many are here.
+    /// The clients of this node.
     here: Cell<u64>,
-    /// How many each node has: at the leader what they say, elsewhere what the leader said last.
+    /// The clients of each node: as reported to the leader, or as last fetched from the leader.
     told: RefCell<BTreeMap<NodeId, u64>>,
-    /// Nothing where operators want every client to stay where it is.
+    /// `None` if client rebalancing is off.
     balance: Option<RefCell<Balance>>,
 }
 
 impl Clients {
-    /// Of this node, which gives clients away when it was uneven for so long; never after no time.
+    /// The node sheds clients after an imbalance that lasts for `balance_after`. Zero turns that
+    /// off.
     pub(super) fn new(me: NodeId, patience: Duration) -> Self {
-        // The others may hear of it so much later, and name the servers as before until then.
+        // Other nodes may learn of the imbalance this much later, and until then they list the
+        // servers in the old order.
         let known_to_all = patience + 2 * limits::CLIENTS_COUNTED_EVERY;
         let balance = (!patience.is_zero()).then(|| RefCell::new(Balance::new(me, known_to_all)));
         Self {
@@ -44,7 +47,7 @@ impl Clients {
         self.here.get()
     }
 
-    /// A node says how many it has.
+    /// Records the count that a node reports.
     pub(super) fn hear(&self, node: NodeId, clients: u64) {
         let clients = clients.min(REPORTED_CLIENTS_MAX);
         self.told.borrow_mut().insert(node, clients);
@@ -58,17 +61,17 @@ impl Clients {
         }
     }
 
-    /// How many each node has, as far as this one was told.
+    /// The known count of each node.
     pub(super) fn told(&self) -> BTreeMap<NodeId, u64> {
         self.told.borrow().clone()
     }
 
-    /// How many a node has, if that is known.
+    /// The count of one node, if it is known.
     pub(super) fn of(&self, node: NodeId) -> Option<u64> {
         self.told.borrow().get(&node).copied()
     }
 
-    /// Whether clients should go there before they go elsewhere.
+    /// Whether a node has too few clients and should be preferred.
     pub(super) fn are_wanted_by(&self, node: NodeId) -> bool {
         let balance = self.balance.as_ref();
         balance.is_some_and(|balance| balance.borrow().wanting().contains(&node))
@@ -76,7 +79,7 @@ impl Clients {
 }
 
 impl Member {
-    /// Counts clients now and then, and gives some away where others have too few.
+    /// Periodically counts the clients, and sheds some if other nodes have too few.
     pub(super) async fn share_clients(self: Rc<Self>) {
         while !self.is_leaving.get() {
             self.count_clients().await;
@@ -96,7 +99,7 @@ impl Member {
         }
     }
 
-    /// Counts those of this node, and hears of the others' from the leader.
+    /// Counts this node's clients and fetches the other counts from the leader.
     async fn count_clients(self: &Rc<Self>) {
         let Some(node) = self.node.admin.upgrade() else {
             return;
@@ -115,7 +118,7 @@ impl Member {
         }
     }
 
-    /// The session nodes of this zone; nothing unless it is known of all how many clients they have.
+    /// The session nodes of this zone with their counts. Empty unless all counts are known.
     fn census(&self) -> Census {
         let (state, me) = (self.state(), self.me());
         let is_near = |zone: &str| zone.eq_ignore_ascii_case(&me.zone);

@@ -1,4 +1,4 @@
-//! What this node tells of its cluster, over HTTP and in metrics.
+//! The cluster status that the admin API and the metrics report.
 
 use rollcall_core::cluster::slots::assigner::assign;
 use rollcall_core::cluster::slots::{self, NodeState, Row, Slot, Table};
@@ -28,7 +28,7 @@ impl Member {
         }
     }
 
-    /// Which slot a service has, and who has that.
+    /// The slot of a service, with its owner and replicas.
     pub(crate) fn slot_of(&self, data_info_id: &DataInfoId) -> Option<(Slot, Row)> {
         let state = self.state();
         let table = state.slots()?;
@@ -36,7 +36,7 @@ impl Member {
         Some((slot, table.row(slot).clone()))
     }
 
-    /// Counted once for each table: whoever waits for something asks often.
+    /// Cached for each table, because commands that wait for a change poll often.
     fn slot_facts(&self, table: &Table) -> SlotFacts {
         let mut counted = self.slots.counted.borrow_mut();
         if counted.0 != table.epoch() || counted.1.copies != self.copies() {
@@ -70,14 +70,14 @@ impl Member {
         facts
     }
 
-    /// The other nodes, as clients and operators are told of them.
+    /// The other nodes, as they are listed for clients and operators.
     pub(crate) fn others(&self) -> Vec<NodeEntry> {
         let (state, me) = (self.state(), self.me());
         let others = state.nodes().filter(|node| node.id != me.id);
         others.filter_map(|node| self.entry(node)).collect()
     }
 
-    /// `None` for a node that tells clients no address.
+    /// `None` for a node that advertises no client address.
     fn entry(&self, node: &Node) -> Option<NodeEntry> {
         let clients = node.advertised.clients.as_deref()?;
         let (host, port) = clients.rsplit_once(':')?;
@@ -91,7 +91,7 @@ impl Member {
         })
     }
 
-    /// How much a node wants clients.
+    /// The priority of a node in the server list for clients.
     pub(crate) fn welcome(&self, node: NodeId) -> Welcome {
         match self.clients.are_wanted_by(node) {
             _ if self.is_leaving_for_good(node) => Welcome::Last,
@@ -100,14 +100,14 @@ impl Member {
         }
     }
 
-    /// Whether operators want it to keep nothing any more.
+    /// Whether an operator is draining the node.
     pub(super) fn is_leaving_for_good(&self, node: NodeId) -> bool {
         let state = self.state();
         let listed = state.slots().and_then(|table| table.node(node));
         listed.is_some_and(|listed| listed.state == NodeState::Leaving)
     }
 
-    /// What the meta role of this node is at.
+    /// The Raft status for health checks.
     pub(crate) fn raft(&self) -> RaftFacts {
         RaftFacts {
             leads: self.leads(),
@@ -118,7 +118,7 @@ impl Member {
         }
     }
 
-    /// What is wrong with this node as a member.
+    /// Why the node's membership is degraded, if it is.
     pub(crate) fn trouble(&self) -> Option<String> {
         let broken = self.health().and_then(|health| health.trouble);
         let lost = || {

@@ -1,6 +1,8 @@
-//! A node without meta: it follows one of the meta nodes over a link, and proposes there.
+//! Follows the cluster state on a node without the meta role, by long-polling a meta node, and
+//! forwards proposals to it.
 //!
-//! What it hears it passes on in the sequence and the words of the seam `Consensus`, so that whoever listens need not know which it is.
+//! It produces the same consensus events in the same order as Raft does, so the consumer handles
+//! both alike.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -19,26 +21,26 @@ use rollcall_io::links::{AskError, Links, SendError};
 use super::messages::{FOLLOW, Follow, Followed, News, PROPOSE, Placed};
 use crate::meta::database::{decode, encode};
 
-/// How long a meta node may take beyond the time that it is asked to wait.
+/// How long a meta node may take beyond the duration of the long poll.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// How long a proposal may take.
 const PROPOSAL_PATIENCE: Duration = Duration::from_secs(6);
-/// How long to wait before another try.
+/// The pause before a retry.
 const RETRY_EVERY: Duration = Duration::from_millis(100);
 
-/// What is heard from the meta nodes. Clones are the same.
+/// A handle to the polling task. Clones refer to the same task.
 #[derive(Clone)]
 pub(super) struct Follower(Rc<Inner>);
 
 struct Inner {
     links: Links,
     told: Mailbox<Told>,
-    /// Up to where everything was told.
+    /// The last log index that was delivered.
     place: Cell<Place>,
     leadership: Cell<Leadership>,
-    /// Whom it asks.
+    /// The meta node that is polled.
     asked: Cell<Option<NodeId>>,
-    /// Answers whose command was not told yet.
+    /// Results whose command has not been delivered yet.
     early: RefCell<BTreeMap<Place, Vec<(Proposal, Outcome)>>>,
     proposals: Cell<usize>,
     has_ended: Cell<bool>,
@@ -60,7 +62,7 @@ impl Follower {
         Ok(follower)
     }
 
-    /// It asks no more, once all that was proposed is answered.
+    /// Stops polling once all proposals have their result.
     pub(super) fn end(&self) {
         self.0.has_ended.set(true);
     }
@@ -70,7 +72,7 @@ impl Follower {
         self.0.has_ended.get() && !owes
     }
 
-    /// Whether both are the same.
+    /// Whether both handles refer to the same task.
     pub(super) fn is(&self, other: &Self) -> bool {
         Rc::ptr_eq(&self.0, &other.0)
     }
@@ -79,7 +81,7 @@ impl Follower {
         self.0.told.next().await.into_iter()
     }
 
-    /// Asks for a place for a command; gives it back if too many are under way.
+    /// Proposes a command. Returns the proposal as an error if too many are pending.
     pub(super) fn propose(
         &self,
         proposal: Proposal,
@@ -97,7 +99,7 @@ impl Follower {
             inner.proposals.set(inner.proposals.get() - 1);
             match placed {
                 Ok((place, outcome)) => {
-                    // Bounded by the proposals under way.
+                    // Bounded by the pending proposals.
                     let answer = (proposal, outcome);
                     inner
                         .early
@@ -150,7 +152,7 @@ impl Follower {
             match asked.ok().and_then(|reply| decode::<Followed>(&reply)) {
                 Some(followed) => {
                     if followed.leader.is_none() {
-                        // It may be cut off from the others, and they go on.
+                        // That node may be partitioned from a working majority.
                         self.avoid(node);
                     }
                     self.take(followed).await;
@@ -180,7 +182,7 @@ impl Follower {
         self.lead(followed.leader).await;
     }
 
-    /// Whom to ask: the one that was asked before, or else the next that is there.
+    /// The meta node to contact: the current one if its link is up, or else the next connected one.
     fn whom(&self) -> Option<NodeId> {
         let asked = self.0.asked.get();
         if asked.is_some_and(|node| self.0.links.is_up(node)) {
@@ -193,7 +195,7 @@ impl Follower {
         whom
     }
 
-    /// Asks another one from here on, if one is there.
+    /// Switches to the next connected meta node.
     fn avoid(&self, node: NodeId) {
         let there = self.0.links.nodes();
         let next = there.iter().find(|other| **other > node);
@@ -214,7 +216,7 @@ impl Follower {
         }
     }
 
-    /// Tells the answers whose commands were told.
+    /// Delivers the results whose commands have been delivered.
     async fn release(&self) {
         while let Some((place, answers)) = self.first_early() {
             debug_assert!(place <= self.0.place.get());
@@ -231,7 +233,7 @@ impl Follower {
         is_told.then(|| first.remove_entry())
     }
 
-    /// Waits for room: what comes meanwhile waits at the meta node.
+    /// Delivers an event, waiting for room. Later commands wait on the meta node.
     async fn tell(&self, mut told: Told) {
         while let Err(back) = self.0.told.put(told) {
             told = back;

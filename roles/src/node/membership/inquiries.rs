@@ -1,4 +1,7 @@
-//! What a node asks of another, mostly for an operator; over a third where the two have no link: nodes without meta have links to meta nodes only.
+//! Requests from one node to another, mostly for the admin API.
+//!
+//! Nodes without the meta role link only to meta nodes, so a third node relays the request if there
+//! is no direct link.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -20,13 +23,14 @@ use crate::admin::api::digests;
 use crate::meta::database::{decode, encode};
 use crate::runtime::messages::Visit;
 
-/// How long another node may take to count: it may be busy taking over slots, and whoever asks by `rollcall status` waits a little longer.
+/// How long a node may take to count. It may be busy taking over slots, and `rollcall status` waits
+/// slightly longer.
 const COUNT_PATIENCE: Duration = Duration::from_secs(3);
 
 /// How long a change of the meta nodes may take.
 const META_PATIENCE: Duration = Duration::from_secs(45);
 
-/// Something that a node is to tell of itself, or to do.
+/// A request and the node that it is for.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Inquiry {
     of: NodeId,
@@ -35,17 +39,17 @@ pub(super) struct Inquiry {
 
 #[derive(Debug, Serialize, Deserialize)]
 enum Matter {
-    /// Answered by [`Counts`].
+    /// The response is [`Counts`].
     Counts,
-    /// Answered by JSON.
+    /// An admin query. The response is JSON.
     Digest(Digest),
-    /// Answered by the leader: how many clients each node has.
+    /// To the leader. The response is the client count of each node.
     Clients,
-    /// Run meta from here on, or no more. Answered by whether it does, or why not.
+    /// Start or stop the meta role. The response is success or a reason.
     RunMeta(bool),
-    /// To a meta node: have this one taken out of the voters, which is gone. Answered alike.
+    /// To a meta node: remove this dead node from the voters. The response is success or a reason.
     Dismiss(NodeId),
-    /// Follow what a Nacos client asks whose home this is. Answered by JSON.
+    /// A Nacos request for an instance whose heartbeats the recipient tracks. The response is JSON.
     Visit(Visit),
 }
 
@@ -61,13 +65,15 @@ impl Matter {
 }
 
 impl Member {
-    /// What a node serves; `None` if it does not say. It is asked at once.
+    /// The counts of a node; `None` if it does not respond. The request is sent before the future
+    /// is polled.
     pub(crate) fn counts_of(self: &Rc<Self>, node: NodeId) -> Pending<Option<Counts>> {
         let told = self.inquire(node, Matter::Counts);
         Box::pin(async move { decode(&told.await?) })
     }
 
-    /// What a node tells of itself, if it does in time. It is asked at once.
+    /// Runs an admin query on a node; `None` on a timeout. The request is sent before the future is
+    /// polled.
     pub(crate) fn digest_of(
         self: &Rc<Self>,
         node: NodeId,
@@ -76,12 +82,12 @@ impl Member {
         self.inquire(node, Matter::Digest(digest))
     }
 
-    /// What another node says to a Nacos client; nothing if the node did not respond soon.
+    /// Forwards a Nacos request to another node; `None` on a timeout.
     pub(crate) fn pass_on(self: &Rc<Self>, home: NodeId, visit: Visit) -> Pending<Option<Vec<u8>>> {
         self.inquire(home, Matter::Visit(visit))
     }
 
-    /// How many clients each node has, as their leader knows it.
+    /// Fetches the client count of each node from the leader.
     pub(super) async fn clients_of_all(
         self: &Rc<Self>,
         leader: NodeId,
@@ -89,7 +95,8 @@ impl Member {
         decode(&self.inquire(leader, Matter::Clients).await?)
     }
 
-    /// Has a node run meta from here on, or no more. If the node did not respond, the leader takes it out of those that do.
+    /// Starts or stops the meta role on a node. If a node that is to stop does not respond, the
+    /// leader removes it from the voters.
     pub(crate) async fn change_meta(
         self: Rc<Self>,
         node: NodeId,
@@ -108,7 +115,7 @@ impl Member {
         answer.unwrap_or_else(silent)
     }
 
-    /// Tells what was asked of this node, or asks the one that is meant.
+    /// Serves a request for this node, or relays it to its target.
     pub(super) async fn tell_of(self: Rc<Self>, inquiry: Inquiry) -> Option<Vec<u8>> {
         if inquiry.of != self.me().id {
             return self.ask(inquiry.of, &inquiry).await;
@@ -134,7 +141,7 @@ impl Member {
             } else {
                 member.ask_over_another(&inquiry).await
             };
-            // Whoever asked may have left.
+            // The requester may have been cancelled.
             let _ = tell.send(answer);
         });
         Box::pin(async move { told.await.ok()? })

@@ -1,8 +1,10 @@
-//! This node as a member of its cluster: what it knows of what all nodes hold alike, and what it does about it.
+//! This node's membership in the cluster: its replica of the cluster state, and the actions that
+//! follow from changes to it.
 //!
-//! On a meta node it is told by the Raft core, elsewhere by a meta node over a link; the words are those of the seam `Consensus`. What operators
-//! set goes to the cores of this node in the sequence in which it was committed, once this node is in step: listed in the table in this life
-//! of it, and so level with all that was committed before it began.
+//! Consensus events come from the Raft thread on a meta node, and from a meta node over a link
+//! elsewhere. Admin commands go to the data cores in commit order once the node is in sync: this
+//! incarnation is in the member list, so the node has applied everything that was committed before
+//! it started.
 
 use std::cell::{Cell, Ref, RefCell};
 use std::collections::BTreeMap;
@@ -39,14 +41,14 @@ use crate::node::admin_settings::AdminSettings;
 use crate::node::core_client::{CoreReplies, total_affected};
 use crate::runtime::systemd;
 
-/// How often a start that waits for others looks whether it shall end.
+/// How often startup checks for signals while it waits for the cluster.
 const LOOK_FOR_SIGNALS: Duration = Duration::from_millis(100);
-/// How long an operator waits for a new leader where the one that was asked is lost.
+/// How long an admin command is retried after the leader is lost.
 const OPERATE_PATIENCE: Duration = Duration::from_secs(5);
-/// How soon it is asked anew.
+/// The pause between those retries.
 const AGAIN_EVERY: Duration = Duration::from_millis(50);
 
-/// Who tells this node what is committed. Clones are the same.
+/// The source of consensus events. Clones refer to the same source.
 #[derive(Clone)]
 pub(super) enum Source {
     Raft(RaftPort),
@@ -77,22 +79,22 @@ impl Source {
     }
 }
 
-/// A proposal that was not answered yet.
+/// A proposal that awaits its result.
 pub(super) struct UnderWay {
     command: ClusterCommand,
     begun: Instant,
-    /// What the cores say to it, once it was told.
+    /// The cores' replies, once the command is committed and sent to them.
     met: Option<CoreReplies>,
     tell: oneshot::Sender<Answered>,
 }
 
-/// What became of a proposal, and what the cores of this node say to it.
+/// The result of a proposal, and the replies of this node's cores to the command.
 pub(super) struct Answered {
     pub(super) outcome: Result<Outcome, NotCommitted>,
     met: Option<CoreReplies>,
 }
 
-/// The configuration of a [`Member`].
+/// The configuration of a cluster member.
 pub(super) struct MemberOptions {
     /// The entry that this node wants in the member list.
     pub(super) me: Node,
@@ -105,17 +107,17 @@ pub(super) struct MemberOptions {
     pub(super) was_standalone: bool,
 }
 
-/// This node in its cluster.
+/// This node as a member of its cluster.
 pub(crate) struct Member {
     pub(super) local: Arc<Local>,
     pub(super) links: Links,
     pub(super) source: RefCell<Source>,
-    /// How it runs meta, if it does.
+    /// Used if the node is, or becomes, a meta node.
     pub(super) raft_plan: RaftPlan,
-    /// Those that were started since this node serves.
+    /// The Raft threads that were started after startup.
     pub(super) raft_cores: RefCell<Vec<RunningCore>>,
     pub(super) node: LocalNode,
-    /// As it wants to be listed.
+    /// The entry that this node wants in the member list.
     pub(super) me: RefCell<Node>,
     pub(super) state: RefCell<ClusterState>,
     pub(super) place: Cell<Place>,
@@ -127,17 +129,17 @@ pub(crate) struct Member {
     pub(super) slots: Slots,
     pub(super) clients: Clients,
     pub(super) is_in_step: Cell<bool>,
-    /// What operators set here is of a node alone.
+    /// The saved admin settings belong to a standalone node.
     pub(super) was_alone: Cell<bool>,
     pub(super) is_joining: Cell<bool>,
     pub(super) was_refused: Cell<bool>,
     pub(super) is_adopting: Cell<bool>,
     pub(super) is_leaving: Cell<bool>,
-    /// It is about to run meta, or to do so no more.
+    /// The meta role is being started or stopped.
     pub(super) is_changing_roles: Cell<bool>,
-    /// Whoever would take a proposal is about to end.
+    /// Set while the source of consensus events is about to stop.
     pub(super) proposes_nothing: Cell<bool>,
-    /// Processes of which this node as leader says that they are gone.
+    /// This node, as the leader, is removing dead nodes.
     pub(super) is_judging: Cell<bool>,
     pub(super) commits: Cell<Times>,
     pub(super) wakers: RefCell<Vec<Waker>>,
@@ -194,12 +196,12 @@ impl Member {
         rt::spawn(Rc::clone(self).share_clients());
     }
 
-    /// Who tells this node what is committed.
+    /// The current source of consensus events.
     pub(super) fn source(&self) -> Source {
         self.source.borrow().clone()
     }
 
-    /// Another source tells that from here on.
+    /// Switches to another source of consensus events.
     pub(super) fn hear_from(self: &Rc<Self>, source: Source) {
         if let Source::Links(former) = self.source.replace(source.clone()) {
             former.end();
@@ -207,32 +209,32 @@ impl Member {
         rt::spawn(Rc::clone(self).listen(source));
     }
 
-    /// What all nodes hold alike, as far as this one was told.
+    /// This node's replica of the cluster state.
     pub(super) fn state(&self) -> Ref<'_, ClusterState> {
         self.state.borrow()
     }
 
-    /// Who it is to other nodes.
+    /// The node's identity on peer links.
     pub(super) fn local(&self) -> &Arc<Local> {
         &self.local
     }
 
-    /// Whether the cluster was recovered from one meta node; switching to its generation without this meta node: it can only end.
+    /// Whether the cluster was recovered without this meta node, which must then exit.
     pub(crate) fn is_outlived(&self) -> bool {
         self.local.is_outlived()
     }
 
-    /// Whether it leads.
+    /// Whether this node is the Raft leader.
     pub(super) fn leads(&self) -> bool {
         matches!(self.leadership.get(), Leadership::Leads { .. })
     }
 
-    /// Up to where it was told.
+    /// The last applied log index.
     pub(super) fn place(&self) -> Place {
         self.place.get()
     }
 
-    /// Who leads.
+    /// The Raft leader, if one is known.
     pub(super) fn leader(&self) -> Option<NodeId> {
         match self.leadership.get() {
             Leadership::Nobody => None,
@@ -241,17 +243,17 @@ impl Member {
         }
     }
 
-    /// This node as it wants to be listed.
+    /// The entry that this node wants in the member list.
     pub(crate) fn me(&self) -> Ref<'_, Node> {
         self.me.borrow()
     }
 
-    /// Whether the cores know what operators have set in the cluster.
+    /// Whether the cores have the cluster's admin settings.
     pub(super) fn is_in_step(&self) -> bool {
         self.is_in_step.get()
     }
 
-    /// How the Raft core is, where this node has one.
+    /// The Raft status, on a meta node.
     pub(super) fn health(&self) -> Option<Health> {
         match &*self.source.borrow() {
             Source::Raft(port) => port.health(),
@@ -259,12 +261,13 @@ impl Member {
         }
     }
 
-    /// How long commands took.
+    /// The latency of committed proposals.
     pub(super) fn commits(&self) -> Times {
         self.commits.get()
     }
 
-    /// Waits until this node is in step, and its cores know who has which slot: clients are shown nothing before. False if a signal ends the wait.
+    /// Waits until the node is in sync and its cores have a slot table; no client is served before.
+    /// Returns `false` on a signal, or if the cluster was recovered without this node.
     pub(crate) async fn in_step(&self, signals: &mut Signals) -> bool {
         let is_so = || self.is_in_step.get() && self.knows_slots();
         let mut said_at = Clock::monotonic();
@@ -288,7 +291,7 @@ impl Member {
         true
     }
 
-    /// Has a command of operators committed, and carried out here.
+    /// Commits an admin command and waits until this node's cores have applied it.
     pub(crate) async fn operate(
         self: Rc<Self>,
         command: MetaCommand,
@@ -301,12 +304,13 @@ impl Member {
                     .map_err(NotProposed::Unanswered)
             }
             Err(ClusterRefusal::Operators(refusal)) => Err(NotProposed::Refused(refusal)),
-            // Another node said so, and it does not fit.
+            // Another node returned an outcome that does not match the command.
             Ok(_) | Err(_) => Err(NotProposed::NotCommitted(NotCommitted::Unknown)),
         }
     }
 
-    /// Ends the Raft core in order, where this node has one. Gives those that began while it served, to be waited for.
+    /// Stops the Raft thread, if there is one. Returns the threads started after startup, to be
+    /// joined.
     pub(crate) fn stop(&self) -> Vec<RunningCore> {
         if let Source::Raft(port) = &*self.source.borrow() {
             port.stop();
@@ -314,7 +318,7 @@ impl Member {
         self.raft_cores.take()
     }
 
-    /// Answers a follower, as soon as there is something that it does not know.
+    /// Serves a long poll: responds as soon as there is a new command or another leader.
     pub(super) async fn followed(&self, follow: Follow) -> Followed {
         let is_news = || self.place.get() > follow.after || self.leader() != follow.leader;
         let _ = rt::within(limits::FOLLOW_WAIT, self.until(is_news)).await;
@@ -326,13 +330,13 @@ impl Member {
         }
     }
 
-    /// Places a command for a follower.
+    /// Commits a command for a node without the meta role.
     pub(super) async fn place_for(self: Rc<Self>, command: ClusterCommand) -> Placed {
         let outcome = self.propose(command).await.outcome?;
         Ok((self.place.get(), outcome))
     }
 
-    /// A node says that it is there.
+    /// Renews the lease of a node.
     pub(super) fn renew(&self, node: NodeId, renewal: Renewal) {
         let now = Clock::monotonic();
         let mut leases = self.leases.borrow_mut();
@@ -340,7 +344,7 @@ impl Member {
         self.clients.hear(node, renewal.clients);
     }
 
-    /// Proposes anew where the leader was lost before it answered: what operators set is so afterwards, whether it is said once or twice.
+    /// Proposes again if the leader was lost before it responded. Admin commands are idempotent.
     async fn propose_again(&self, command: MetaCommand) -> Answered {
         let begun = Clock::monotonic();
         loop {
@@ -372,7 +376,7 @@ impl Member {
             met: None,
             tell,
         };
-        // Bounded by what the source takes.
+        // Bounded by the source's limit of pending proposals.
         self.under_way.borrow_mut().insert(proposal, under_way);
         if self.source().propose(proposal, command).is_err() {
             self.under_way.borrow_mut().remove(&proposal);
@@ -383,7 +387,8 @@ impl Member {
             .unwrap_or_else(|_| lost(NotCommitted::Unknown))
     }
 
-    /// Hears what a source tells. Once another has its place only answers are of interest.
+    /// Handles the events of a source. After the source is replaced, only its proposal results
+    /// matter.
     async fn listen(self: Rc<Self>, source: Source) {
         loop {
             for told in source.next().await {
@@ -397,7 +402,7 @@ impl Member {
 
     fn hear(self: &Rc<Self>, told: Told) {
         match told {
-            // Another source has told it before.
+            // The previous source has delivered it already.
             Told::Committed(place, _) if place <= self.place.get() => {}
             Told::Jumped(place, _) if place < self.place.get() => {}
             Told::Committed(place, command) => {
@@ -423,7 +428,7 @@ impl Member {
                         generation,
                         "the cluster was recovered from one meta node; switching to its generation"
                     );
-                    // Those that did not hear of it are refused.
+                    // Reconnecting refuses the peers of the earlier generation.
                     self.links.cut_all();
                 }
                 self.replace_at_cores();
@@ -439,12 +444,12 @@ impl Member {
         self.wake();
     }
 
-    /// Whoever waits for something looks again.
+    /// Wakes all waiting tasks to check their conditions again.
     pub(super) fn wake(&self) {
         self.wakers.borrow_mut().drain(..).for_each(Waker::wake);
     }
 
-    /// `leaving` is the node that the command removes, as it was listed.
+    /// Acts on a committed command. `leaving` is the former entry of the node that it removes.
     fn carry_out(&self, command: ClusterCommand, done: &Done, leaving: Option<&Node>) {
         match command {
             ClusterCommand::Operators(of_operators) => {
@@ -490,11 +495,11 @@ impl Member {
             self.commits.set(commits);
         }
         let met = under_way.met;
-        // Who asked may have gone meanwhile.
+        // The proposer may have been cancelled.
         let _ = under_way.tell.send(Answered { outcome, met });
     }
 
-    /// The cores hold what the cluster holds, from here on.
+    /// Replaces the admin settings of this node and its cores with the cluster's.
     pub(super) fn replace_at_cores(&self) {
         if let Some(settings) = self.node.settings.upgrade().filter(|_| self.is_in_step()) {
             let operators = self.state.borrow().operators().clone();
@@ -509,14 +514,14 @@ impl Member {
         }
     }
 
-    /// Waits until something is so; it is looked at after whatever is told.
+    /// Waits for a condition, which is checked after every consensus event.
     pub(super) async fn until(&self, is_so: impl Fn() -> bool) {
         poll_fn(|context| {
             if is_so() {
                 return Poll::Ready(());
             }
             let mut wakers = self.wakers.borrow_mut();
-            // Who waits asks again after a while; beyond the bound it asks at once.
+            // Beyond the bound, return at once. Callers poll again anyway.
             if wakers.len() >= limits::FOLLOWERS_MAX {
                 return Poll::Ready(());
             }

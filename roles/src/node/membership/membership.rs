@@ -1,4 +1,5 @@
-//! A place among the members: this node joins, gets in step, says that it is there, and leaves; as leader it judges who else is.
+//! The membership lifecycle: the node joins, gets in sync, renews its lease and leaves. As the
+//! leader it removes dead nodes.
 
 use std::rc::Rc;
 
@@ -16,7 +17,7 @@ use super::messages::{RENEW, Renewal};
 use crate::meta::database::encode;
 
 impl Member {
-    /// This node leaves in order: it is listed no more, and comes back only as another process.
+    /// Leaves the member list gracefully. The node returns only as a new incarnation.
     pub(crate) fn leave(self: &Rc<Self>) {
         if self.is_leaving.replace(true) {
             return;
@@ -33,7 +34,7 @@ impl Member {
         });
     }
 
-    /// Does what is due by what this node knows: whatever was told, and now and then.
+    /// Does whatever the current state requires. Runs after consensus events and periodically.
     pub(super) fn tend(self: &Rc<Self>) {
         let (founding, generation) = {
             let state = self.state();
@@ -81,7 +82,7 @@ impl Member {
                 Ok(Err(refused)) if !member.was_refused.replace(true) => {
                     tracing::error!(target: "rollcall::cluster::membership", %refused, "the cluster refused this node; retrying");
                 }
-                // It asks again soon.
+                // The next `reconcile` retries.
                 Ok(Ok(_) | Err(_)) | Err(_) => {}
             }
         });
@@ -139,7 +140,8 @@ impl Member {
             let adopt = ClusterCommand::Adopt(Box::new(alone));
             let outcome = member.propose(adopt).await.outcome;
             member.is_adopting.set(false);
-            // If not, it looks again soon: the cluster may hold something by then.
+            // After a failure the next `reconcile` decides again, since the cluster may have
+            // settings by then.
             if matches!(outcome, Ok(Ok(_))) {
                 tracing::info!(target: "rollcall::cluster::membership", "imported this node's standalone admin settings into the cluster");
                 member.tend();
@@ -147,7 +149,7 @@ impl Member {
         });
     }
 
-    /// Renews the lease of this node, or judges those of the others.
+    /// Periodically renews this node's lease or, on the leader, checks the leases of the others.
     pub(super) async fn look_after(self: Rc<Self>) {
         loop {
             match self.leadership.get() {
@@ -158,20 +160,20 @@ impl Member {
                         clients: self.clients.here(),
                     };
                     if !self.is_leaving.get() {
-                        // The next one comes soon.
+                        // A lost renewal is covered by the next one.
                         let _ = self.links.tell(leader, RENEW, &encode(&renewal));
                     }
                 }
                 Leadership::Leads { term } => self.judge(term),
             }
             self.tend();
-            // Who waits in vain has asked anew meanwhile.
+            // This also drops the wakers of waits that have timed out.
             self.wake();
             rt::beat(limits::LEASE_RENEW_EVERY).await;
         }
     }
 
-    /// Nobody listens any more at this address: whoever was there is gone, as far as this node is asked.
+    /// Marks the node at this address as suspected dead, because its port is closed.
     pub(super) fn suspect(&self, address: &str) {
         let state = self.state.borrow();
         let mut nodes = state.nodes();
@@ -181,7 +183,7 @@ impl Member {
         }
     }
 
-    /// A link to this node is up.
+    /// Clears the suspicion of a node whose link is up.
     pub(super) fn trust(&self, node: NodeId) {
         self.leases.borrow_mut().trust(node);
     }

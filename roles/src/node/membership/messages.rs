@@ -1,4 +1,4 @@
-//! What nodes ask of a meta node over the links between their control executors.
+//! The messages between the control executors of nodes.
 
 use rollcall_core::cluster::link::Topic;
 use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, Outcome};
@@ -6,47 +6,47 @@ use rollcall_core::meta::consensus::{NotCommitted, Place};
 use rollcall_core::model::names::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// [`Follow`], answered by [`Followed`] as soon as there is something, or after a while.
+/// A long poll: [`FollowRequest`], answered by [`FollowResponse`] on a change or after a timeout.
 pub(super) const FOLLOW: Topic = Topic(1);
-/// A [`ClusterCommand`], answered by [`Placed`].
+/// A [`ClusterCommand`], answered by [`ProposeResponse`].
 pub(super) const PROPOSE: Topic = Topic(2);
-/// An [`Inquiry`](super::inquiries::Inquiry), answered by what it asks for.
+/// A [`NodeRequest`](super::node_requests::NodeRequest). The response depends on its kind.
 pub(super) const INQUIRE: Topic = Topic(3);
-/// A notice, [`Renewal`].
+/// A [`LeaseRenewal`], without a response.
 pub(super) const RENEW: Topic = Topic(4);
 
-/// A process is there.
+/// A node's heartbeat to the leader.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Renewal {
-    /// Which.
+    /// The sender's incarnation.
     pub(super) incarnation: u64,
-    /// How many clients it has.
+    /// The sender's number of clients.
     pub(super) clients: u64,
 }
 
-/// What comes after this place?
+/// Asks for the commands after a log index.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Follow {
     pub(super) after: Place,
-    /// Who leads, as far as the follower knows.
+    /// The leader, as far as the follower knows.
     pub(super) leader: Option<NodeId>,
 }
 
-/// What came, and who leads.
+/// The changes, and the current leader.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Followed {
     pub(super) leader: Option<NodeId>,
     pub(super) news: News,
 }
 
-/// What a follower did not know.
+/// The changes that a follower lacks.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum News {
-    /// Commands in their sequence; none if nothing came.
+    /// The commands in log order; empty if there are none.
     Commands(Vec<(Place, ClusterCommand)>),
-    /// The state after this place.
+    /// The whole state at this log index.
     State(Place, Box<ClusterState>),
 }
 
-/// A place up to which the command is in, and what came of it.
+/// A log index at or after the command, and the command's outcome.
 pub(super) type Placed = Result<(Place, Outcome), NotCommitted>;

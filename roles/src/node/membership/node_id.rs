@@ -1,4 +1,5 @@
-//! The id of a node: drawn once, kept in its data directory for ever. An empty directory is a new node.
+//! The id of a node: generated once and kept in its data directory. An empty directory makes a new
+//! node.
 
 use std::path::{Path, PathBuf};
 
@@ -6,10 +7,10 @@ use rollcall_core::model::names::NodeId;
 use rollcall_io::file::{read_if_there, refuse_irregular, replace};
 use rollcall_io::host::random_bytes;
 
-/// The file: the id and its checksum, in hexadecimal digits.
+/// The file with the id and its checksum, in hexadecimal.
 const FILE: &str = "node";
 
-/// Why a node does not know its id.
+/// Why the node id cannot be read or saved.
 #[derive(Debug, thiserror::Error)]
 #[error("the node id file {file} {why}; restore the file, or remove it to join as a new node")]
 pub(crate) struct NodeIdError {
@@ -17,7 +18,7 @@ pub(crate) struct NodeIdError {
     why: String,
 }
 
-/// The id that lies in `directory`. One is drawn, and on the medium before anybody is told, where none is.
+/// Reads the id from `directory`. If there is none, generates one and fsyncs it before use.
 pub(super) fn of(directory: &Path) -> Result<NodeId, NodeIdError> {
     let file = directory.join(FILE);
     let wrong = |why: String| NodeIdError {

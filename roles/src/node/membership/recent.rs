@@ -1,4 +1,4 @@
-//! The commands that came last, for nodes that follow this one.
+//! The most recent committed commands, for the nodes that poll this one.
 
 use std::collections::VecDeque;
 
@@ -9,18 +9,18 @@ use rollcall_core::meta::consensus::Place;
 use super::messages::News;
 use crate::meta::database::encode;
 
-/// What came last, in its sequence.
+/// A bounded tail of the command log.
 #[derive(Debug, Default)]
 pub(super) struct Recent {
     commands: VecDeque<(Place, ClusterCommand, usize)>,
-    /// How long they are together.
+    /// The total encoded size of the commands.
     bytes: usize,
-    /// Everything after this place is there.
+    /// All commands after this index are present.
     from: Place,
 }
 
 impl Recent {
-    /// One more has its place.
+    /// Appends a committed command and evicts the oldest ones beyond the limits.
     pub(super) fn add(&mut self, place: Place, command: ClusterCommand) {
         let bytes = encode(&command).len();
         self.bytes += bytes;
@@ -34,14 +34,14 @@ impl Recent {
         }
     }
 
-    /// Nobody was told what came before this place.
+    /// Restarts at `index`, after the state was replaced as a whole.
     pub(super) fn jump(&mut self, place: Place) {
         self.commands.clear();
         self.bytes = 0;
         self.from = place;
     }
 
-    /// What a follower needs that knows everything up to `after`, where `state` is that after `place`.
+    /// The changes for a follower that has applied up to `after`. `state` is the state at `index`.
     pub(super) fn after(&self, after: Place, place: Place, state: &ClusterState) -> News {
         if after < self.from {
             return News::State(place, Box::new(state.clone()));
@@ -75,7 +75,7 @@ mod tests {
         let near = recent.after(Place(last - 1), Place(last), &state);
         let level = recent.after(Place(last), Place(last), &state);
         let far = recent.after(Place(1), Place(last), &state);
-        // It heard another meta node, which was ahead of this one.
+        // The follower polled another meta node before, which was ahead of this one.
         let ahead = recent.after(Place(last + 1), Place(last), &state);
 
         let News::Commands(near) = near else {

@@ -1,4 +1,4 @@
-//! What other nodes ask of this one's control executor.
+//! Dispatches the requests that other nodes send to this node's control executor.
 
 use std::cell::OnceCell;
 use std::rc::Rc;
@@ -10,7 +10,7 @@ use super::member::Member;
 use super::messages::{FOLLOW, INQUIRE, PROPOSE, RENEW};
 use crate::meta::database::{decode, encode};
 
-/// Takes it, as soon as this node is a member.
+/// Serves peer requests once the member exists.
 pub(super) struct Desk {
     pub(super) member: OnceCell<Rc<Member>>,
 }

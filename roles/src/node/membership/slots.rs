@@ -1,4 +1,5 @@
-//! Who has which slot: the cores are told of each new table, what owners report is proposed, and as leader this node plans what changes next.
+//! Maintains the slot table: sends each new table to the cores, proposes the owners' progress
+//! reports and, on the leader, plans the next changes.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -19,19 +20,19 @@ use super::member::Member;
 use crate::admin::{NotProposed, SlotFacts};
 use crate::runtime::messages::{Neighbours, ToCore};
 
-/// What this node does about slots.
+/// This node's state of slot management.
 pub(super) struct Slots {
-    /// How many nodes shall have each, unless operators said something else since.
+    /// The configured number of replicas of each slot. An admin setting overrides it.
     copies: usize,
     planner: RefCell<Planner>,
     reports: RefCell<Reports>,
-    /// The last table that was looked at.
+    /// The epoch of the last table that was processed.
     seen: Cell<Epoch>,
-    /// The last table of which the cores were told.
+    /// The epoch of the last table that was sent to the cores.
     told: Cell<Epoch>,
     is_planning: Cell<bool>,
     is_reporting: Cell<bool>,
-    /// What was counted last, and in which table.
+    /// The cached slot statistics, with the epoch of their table.
     pub(super) counted: RefCell<(Epoch, SlotFacts)>,
 }
 
@@ -51,18 +52,18 @@ impl Slots {
 }
 
 impl Member {
-    /// Whether the cores know who has which slot.
+    /// Whether the cores have a slot table.
     pub(super) fn knows_slots(&self) -> bool {
         self.slots.told.get() > Epoch::default()
     }
 
-    /// How many nodes shall have each slot.
+    /// The target number of replicas of each slot.
     pub(super) fn copies(&self) -> usize {
         let said = self.state().operators().copies();
         said.map_or(self.slots.copies, usize::from)
     }
 
-    /// Has a change of the slot table committed: one that only operators can want.
+    /// Commits a change of the slot table that an operator requested.
     pub(crate) async fn change_slots(self: Rc<Self>, change: Change) -> Result<(), NotProposed> {
         let answered = self.propose(ClusterCommand::Slots(change)).await;
         let outcome = answered.outcome.map_err(NotProposed::NotCommitted)?;
@@ -70,7 +71,7 @@ impl Member {
         outcome.map(drop).map_err(unknown)
     }
 
-    /// Owners on this node have come further with their slots.
+    /// Queues and proposes the progress reports of this node's slot owners.
     pub(crate) fn report(self: &Rc<Self>, all: Vec<OwnerReport>) {
         let mut reports = self.slots.reports.borrow_mut();
         all.into_iter().for_each(|report| reports.add(report));
@@ -78,7 +79,7 @@ impl Member {
         self.propose_reports();
     }
 
-    /// Does what is due by the present table.
+    /// Does whatever the current slot table requires.
     pub(super) fn tend_slots(self: &Rc<Self>) {
         self.look_at_slots();
         self.tell_cores();
@@ -94,7 +95,7 @@ impl Member {
             return;
         };
         if table.epoch() > self.slots.seen.replace(table.epoch()) {
-            // Operators may have made others meta nodes than those that this one was started with.
+            // Operators may have added meta nodes that are not in this node's configuration.
             let metas = state.nodes().filter(|node| node.roles.meta);
             let unknown = metas.filter(|node| node.id != me && !self.links.is_up(node.id));
             unknown.for_each(|node| self.links.keep(&node.advertised.links));
@@ -107,7 +108,8 @@ impl Member {
         }
     }
 
-    /// The cores begin with a table that has this life of their node, and follow all others.
+    /// Sends a new table to the cores. The first is held back until this incarnation is a member
+    /// and in sync.
     fn tell_cores(&self) {
         let Some(cores) = self.node.cores.upgrade() else {
             return;
@@ -189,7 +191,7 @@ impl Member {
         });
     }
 
-    /// Whatever is not taken is due again soon.
+    /// A change that is not committed becomes due again soon.
     async fn propose_all(&self, changes: Vec<Change>) {
         for change in changes {
             self.propose(ClusterCommand::Slots(change)).await;

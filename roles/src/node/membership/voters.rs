@@ -1,4 +1,5 @@
-//! Which nodes run meta, changed while they run. Each node changes itself when it is told to; those that are gone are taken out by the leader.
+//! Starts and stops the meta role at runtime. Each node changes its own role on request; the leader
+//! removes dead nodes.
 
 use std::rc::Rc;
 use std::sync::mpsc;
@@ -13,18 +14,18 @@ use super::following::Follower;
 use super::member::{Member, Source};
 use crate::meta::raft::{RaftPlan, RaftPort, Resumed};
 
-/// How long a node may take until it votes.
+/// How long a node may take to become a voter.
 const VOTES_WITHIN: Duration = Duration::from_secs(30);
-/// How often that is looked at.
+/// How often that is checked.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 impl Member {
-    /// Whether this node is one of those that hold the truth.
+    /// Whether this node is a Raft member.
     pub(super) fn runs_meta(&self) -> bool {
         matches!(*self.source.borrow(), Source::Raft(_))
     }
 
-    /// Where the meta nodes are reached that are up.
+    /// The addresses of the other live meta nodes.
     pub(super) fn metas(&self) -> Vec<String> {
         let (state, me) = (self.state(), self.me().id);
         let others = state.nodes().filter(|node| node.id != me);
@@ -34,7 +35,7 @@ impl Member {
             .collect()
     }
 
-    /// This node runs meta from here on, or no more.
+    /// Starts or stops the meta role on this node.
     pub(super) async fn run_meta(self: Rc<Self>, runs: bool) -> Result<(), String> {
         if self.runs_meta() == runs {
             return Ok(());
@@ -106,7 +107,7 @@ impl Member {
         };
         let follower = Follower::start(self.links.clone()).map_err(|error| error.to_string())?;
         let me = self.me().id;
-        // Its core ends with its vote: nobody would answer what is proposed there from here on.
+        // The Raft thread exits when the node is removed, so later proposals would get no result.
         self.proposes_nothing.set(true);
         let dismissed = port.dismiss(me).await;
         if dismissed.is_ok() {
@@ -123,7 +124,7 @@ impl Member {
         dismissed
     }
 
-    /// Has a node that is gone taken out of the voters, by this one as a meta node.
+    /// Removes a dead node from the voters. This node must be a meta node.
     pub(super) async fn dismiss(&self, node: NodeId) -> Result<(), String> {
         match self.source() {
             Source::Raft(port) => port.dismiss(node).await,
@@ -131,7 +132,8 @@ impl Member {
         }
     }
 
-    /// Has the cluster go on from what this node holds: for when most meta nodes are lost for good.
+    /// Recovers the cluster from this node's state, after a majority of the meta nodes is
+    /// permanently lost.
     pub(crate) async fn begin_anew(self: Rc<Self>) -> Result<Resumed, String> {
         if let Some(leader) = self.leader() {
             let state = self.state();

@@ -93,7 +93,7 @@ impl Driver {
         self.handover = Some(Handover::new(now, over, clients));
     }
 
-    /// Some clients go elsewhere while this node stays.
+    /// Moves some clients to other nodes while this node keeps running.
     fn send_away(&mut self, Departure { who, to }: Departure) {
         if self.shutdown.is_draining {
             return;
@@ -117,24 +117,26 @@ impl Driver {
         self.handover = Some(Handover::new(now, over, chosen).towards(to));
     }
 
-    /// Who was here longest moves first, wherever clients have to: while nodes are restarted one after the other, those who came last have moved
-    /// most often, and come last to the next node, too.
+    /// The connections with their stamps, oldest first, which is the order in which clients are
+    /// moved. In a rolling restart the newest clients have moved most often, and this order makes
+    /// them the newest on the next node too.
     fn clients_by_age(&mut self) -> Vec<(u64, ConnectId)> {
         let clients = self.open_connections().into_iter();
         let session = self.roles.engine.session();
-        // One that the session does not know any more is about to end.
+        // A connection that the session has already forgotten is about to close.
         let stamped = clients.map(|id| (session.stamp(id).unwrap_or(u64::MAX), id));
         let mut clients: Vec<_> = stamped.collect();
         clients.sort_unstable();
         clients
     }
 
-    /// Closes as many clients as are due by now; true if any was.
+    /// Closes or redirects the clients that are due, and reports a finished drain. Returns whether
+    /// there was work.
     pub(super) fn hand_over(&mut self) -> bool {
         let Some(handover) = &mut self.handover else {
             return false;
         };
-        let due = handover.due(self.now().monotonic);
+        let due = handover.due(self.roles.engine.now().monotonic);
         let worked = !due.is_empty();
         let to = handover.to();
         for connect_id in due {

@@ -1,4 +1,4 @@
-//! The clients of a stopping node, on their way to others: spread over time, so that those are not run over.
+//! Paces the move of clients to other nodes, so that those are not overloaded by reconnects.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,20 +6,20 @@ use std::time::Duration;
 use rollcall_core::machine::Instant;
 use rollcall_core::model::names::ConnectId;
 
-/// How far it is.
+/// The progress of moving a set of clients.
 pub(super) struct Handover {
     started: Instant,
     over: Duration,
-    /// The next one is the last.
+    /// The remaining clients, in reverse order.
     clients: Vec<ConnectId>,
     total: usize,
-    /// Where those go that can be told.
+    /// The target for clients that can be redirected.
     to: Option<Arc<str>>,
     told: bool,
 }
 
 impl Handover {
-    /// Begins at `now`, and has handed over all of these clients, in their sequence, when so much time is over.
+    /// Spreads the clients, in this order, evenly over the given time from `now`.
     pub(super) fn new(now: Instant, over: Duration, mut clients: Vec<ConnectId>) -> Self {
         clients.reverse();
         Self {
@@ -32,7 +32,7 @@ impl Handover {
         }
     }
 
-    /// The same, to this server.
+    /// Sets the redirect target.
     pub(super) fn towards(self, to: Option<Arc<str>>) -> Self {
         Self { to, ..self }
     }
@@ -41,7 +41,7 @@ impl Handover {
         self.to.clone()
     }
 
-    /// The clients to hand over by now, each once, in any sequence.
+    /// Removes and returns the clients that are due, in no particular order.
     pub(super) fn due(&mut self, now: Instant) -> Vec<ConnectId> {
         let elapsed = now.since(self.started);
         let left = if elapsed < self.over {
@@ -60,7 +60,7 @@ impl Handover {
         (!self.clients.is_empty()).then(|| self.started + self.over.mul_f64(share))
     }
 
-    /// Nobody is left. True when this is said for the first time.
+    /// Marks completion as reported. Returns `true` only the first time.
     pub(super) fn tell_once(&mut self) -> bool {
         !std::mem::replace(&mut self.told, true)
     }

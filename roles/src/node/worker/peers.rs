@@ -1,6 +1,7 @@
-//! What a data core and those of other nodes say to each other about slots.
+//! Exchanges slot messages between a data core and the cores of other nodes.
 //!
-//! What comes lands at one core and takes one hop to the core that has its slot; what leaves goes over the links of the core that says it.
+//! An incoming message arrives on one core and takes one hop to the core that has its slot. An
+//! outgoing message uses the links of the sending core.
 
 use std::sync::Arc;
 
@@ -18,12 +19,12 @@ use super::{Driver, place};
 pub(crate) struct Links {
     local: Arc<Local>,
     ringer: Ringer,
-    /// From the first table on: what came before would be about nothing.
+    /// Started with the first slot table, because earlier messages could not be handled.
     parcels: Option<Parcels>,
 }
 
 impl Links {
-    /// Those of a core that is rung by this, on a node that is this to others.
+    /// `wake_handle` wakes the core when a message arrives.
     pub(crate) fn new(local: Arc<Local>, ringer: Ringer) -> Self {
         Self {
             local,
@@ -38,7 +39,7 @@ impl Links {
 }
 
 impl Driver {
-    /// This is who has which slot from here on, and where the others are reached.
+    /// Installs a slot table and keeps links to the listed peers.
     pub(super) fn follow(&mut self, neighbours: &Neighbours) {
         let incarnation = Incarnation(neighbours.incarnation);
         self.roles.engine.observer.labels = Arc::clone(&neighbours.labels);
@@ -65,7 +66,7 @@ impl Driver {
         }
     }
 
-    /// Takes up what other nodes say, unless other cores do not keep up.
+    /// Handles the messages of other nodes, unless the channels to other cores are full.
     pub(super) fn poll_peers(&mut self) -> bool {
         let parcels = self
             .transport
@@ -80,7 +81,7 @@ impl Driver {
         }
         for arrival in parcels.take() {
             match arrival {
-                // Only what this core says goes out over its links.
+                // An outgoing link carries only this core's messages.
                 Arrival::Linked(node, Direction::Out) => self.roles.engine.on_linked(node),
                 Arrival::Linked(node, Direction::In) => {
                     for index in 0..self.transport.mesh.cores() {
@@ -94,7 +95,8 @@ impl Driver {
                     if core == self.core && self.transport.mesh.cores() == 1 {
                         self.roles.engine.on_peer_message(node, parcel);
                     } else {
-                        // Also to this core, for which a word on a new link may be on its way.
+                        // Messages for this core take the channel too, to stay behind a pending
+                        // `Linked` notice.
                         let message = Message::FromNode(node, parcel);
                         self.transport.mesh.send(Place::Core(core), message);
                     }
@@ -104,7 +106,7 @@ impl Driver {
         true
     }
 
-    /// Sends what this core says to other nodes, and has meta told what it reports.
+    /// Sends the owners' reports to the control executor, and the peer messages over the links.
     pub(super) fn send_to_peers(&mut self) {
         let output = &mut self.roles.engine.output;
         if !output.owner_reports.is_empty() {
@@ -127,7 +129,7 @@ impl Driver {
                     links.tell(node, parcel);
                 }
             }
-            // They hear of a link before anything else.
+            // A new link triggers a resync, which covers these messages.
             None => output.peers.clear(),
         }
     }

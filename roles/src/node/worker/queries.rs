@@ -1,4 +1,4 @@
-//! What a core says of itself: one answer in a turn, after all that clients wait for is on its way.
+//! Answers admin queries on a data core: one per turn, after the output to clients is flushed.
 
 use rollcall_core::model::names::ConnectId;
 use rollcall_core::query::{Answer, Query};
@@ -11,7 +11,7 @@ use crate::runtime::messages::ToControl;
 use super::{Driver, place};
 
 impl Driver {
-    /// Answers one question, after all that clients wait for is on its way: who asks waits for clients, not they for who asks.
+    /// Answers one query, if one waits. Clients have priority over queries.
     pub(super) fn answer_one(&mut self) -> bool {
         let Some((ticket, query)) = self.questions.next() else {
             return false;

@@ -1,6 +1,8 @@
-//! The questions that wait at a core: it answers one slice of one of them in a turn, so that however many ask, clients wait for one.
+//! The admin queries that wait on a core. The core answers one page of one query per turn, so
+//! clients never wait for more than that.
 //!
-//! A number is answered before the next slice of a list: a scrape, a watchdog and a client that looks for a server stand behind no listing.
+//! Short queries go before the next page of a listing, so metrics scrapes, the watchdog and server
+//! discovery do not wait behind listings.
 
 use std::collections::VecDeque;
 
@@ -9,7 +11,7 @@ use rollcall_core::query::Query;
 
 use crate::runtime::messages::Ticket;
 
-/// Each kind in the order in which they came: who asks for slice after slice stands in line for each.
+/// Two FIFO queues. Each page of a listing is queued separately.
 #[derive(Debug, Default)]
 pub(crate) struct Questions {
     short: VecDeque<(Ticket, Query)>,
@@ -24,13 +26,13 @@ impl Questions {
             &mut self.long
         };
         if waiting.len() == limits::QUESTIONS_WAITING_MAX {
-            // The control executor never has so many under way: it has given up on this one.
+            // The control executor never has this many pending, so the oldest has timed out.
             waiting.pop_front();
         }
         waiting.push_back((ticket, query));
     }
 
-    /// The one to answer in this turn.
+    /// Takes the query to answer in this turn.
     pub(crate) fn next(&mut self) -> Option<(Ticket, Query)> {
         self.short.pop_front().or_else(|| self.long.pop_front())
     }

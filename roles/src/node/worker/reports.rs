@@ -8,7 +8,7 @@ use crate::runtime::messages::ToControl;
 use super::Driver;
 
 impl Driver {
-    /// Tells operators what the journal and the return of the clients have come to.
+    /// Logs changes of the journal and of the restart grace period, and updates the core's health.
     pub(super) fn report(&mut self) {
         let core = self.core.0;
         if !self.frontends.centers.take_news() && self.roles.engine.output.reports.is_empty() {

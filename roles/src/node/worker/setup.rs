@@ -1,4 +1,4 @@
-//! How a core comes to its machines: what all cores of a node are set up with, and what its own journal knows.
+//! Builds a core's engine from the node's configuration and the core's journal.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,32 +20,32 @@ use crate::session::bolt::Roles;
 use crate::session::bolt::cancel::MayCancel;
 use crate::session::connections::MakeListeners;
 
-/// What the cores of a node are set up with.
+/// The configuration of the engines of all cores.
 #[derive(Clone)]
 pub(crate) struct Setup {
     pub(crate) rules: Rules,
-    /// Most bytes that the list of one service may come to in a push.
+    /// The largest size of one service's list in a push.
     pub(crate) list_bytes_max: usize,
-    /// What former lives have left.
+    /// The journals of previous runs.
     pub(crate) journals: Journals,
-    /// How long publishers known from before a restart await their client.
+    /// How long recovered publishers wait for their client to reconnect.
     pub(crate) return_grace: Duration,
-    /// How long publishers are held where a list would lose most of its own.
+    /// How long publishers are retained when a list would lose most of them.
     pub(crate) protect: Duration,
-    /// What operators set in its former lives.
+    /// The admin settings from the previous run.
     pub(crate) operators: Arc<MetaState>,
-    /// Nothing of that is left.
+    /// The admin settings file was lost.
     pub(crate) operators_lost: bool,
     /// The node's zone.
     pub(crate) zone: Name,
-    /// Who may take clients off.
+    /// The addresses that may take clients offline over Bolt.
     pub(crate) may_cancel: MayCancel,
-    /// Who is told of connections.
+    /// Creates the listeners for connection events.
     pub(crate) listeners: MakeListeners,
 }
 
 impl Setup {
-    /// The machines of one core, with what its journal knows. Blocks while that is read.
+    /// Replays a core's journal and builds its engine. Blocks.
     pub(crate) fn recover(&self, place: Place, seed: Seed) -> Result<Roles, RecoveryError> {
         let me = place.me;
         let mut names = Interner::new(seed);
@@ -98,7 +98,7 @@ impl Setup {
         Ok(data)
     }
 
-    /// A shard as operators want it.
+    /// Applies the configured protection and limits to a shard.
     fn bounded(&self, data: Data) -> Data {
         let memory = Arc::clone(&self.rules.memory);
         data.protecting(self.protect)

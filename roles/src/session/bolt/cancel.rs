@@ -1,4 +1,4 @@
-//! Who may take clients off over Bolt.
+//! Authorizes and logs `CancelAddressRequest`, which takes clients offline over Bolt.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -6,19 +6,19 @@ use std::time::Duration;
 
 use rollcall_io::seldom::Seldom;
 
-/// Connections named in one log line.
+/// The most connections that one log line names.
 const NAMED_MAX: usize = 16;
-/// Lines of one core about those who may take nobody off ...
+/// The most refusals that one core logs per window.
 const REFUSALS_TOLD: u32 = 10;
-/// ... in so much time.
+/// The length of that window.
 const REFUSALS_TOLD_IN: Duration = Duration::from_secs(60);
 
-/// The addresses from which a `CancelAddressRequest` counts.
+/// The addresses that may send a `CancelAddressRequest`.
 #[derive(Clone, Debug)]
 pub(crate) struct MayCancel {
-    /// Whether this host's own do.
+    /// Whether loopback addresses are allowed.
     pub(crate) loopback: bool,
-    /// Those that an operator listed.
+    /// The configured addresses.
     pub(crate) others: Arc<[IpAddr]>,
 }
 
@@ -32,17 +32,17 @@ impl Default for MayCancel {
 }
 
 impl MayCancel {
-    /// Lets some lines about refusals pass.
+    /// Creates the rate limiter for logged refusals.
     pub(crate) fn refusals() -> Seldom {
         Seldom::new(REFUSALS_TOLD, REFUSALS_TOLD_IN)
     }
 
-    /// Whether `peer`, in its canonical form, is one of them.
+    /// Whether `peer`, in canonical form, is allowed.
     pub(crate) fn allows(&self, peer: IpAddr) -> bool {
         self.loopback && peer.is_loopback() || self.others.contains(&peer)
     }
 
-    /// The line of those whom an order took off on this core.
+    /// Logs the clients that a request took offline on this core.
     pub(crate) fn tell_met(clients: &[SocketAddr]) {
         let (met, whom) = (clients.len(), &clients[..clients.len().min(NAMED_MAX)]);
         let whom: Vec<_> = whom.iter().map(SocketAddr::to_string).collect();
@@ -54,7 +54,7 @@ impl MayCancel {
         );
     }
 
-    /// The line of an operator's order. Of refusals only some have one, as any client can cause as many as it likes.
+    /// Logs a request. Refusals are rate limited, because any client can cause them.
     pub(crate) fn tell(
         peer: Option<IpAddr>,
         connections: &[String],

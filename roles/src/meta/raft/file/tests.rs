@@ -1,4 +1,4 @@
-//! Restarts, damage and a full disk, with the real file.
+//! Tests the Raft file with restarts, damage and a full disk.
 
 use std::fs;
 
@@ -14,7 +14,7 @@ use crate::meta::database::tests::Full;
 const NODE: u64 = 0x0123_4567_89ab_cdef;
 
 impl RaftFile {
-    /// The file of this node on a medium that is made up; or why it cannot be used.
+    /// Opens the file of this node on simulated storage.
     pub(crate) fn on(medium: impl StorageBackend, node: u64) -> Result<Self, String> {
         let database = KIND.on(medium, |write| prepare(write, node));
         let file = Self {
@@ -53,7 +53,7 @@ fn meta(index: u64) -> Meta {
     }
 }
 
-/// A file with something of everything.
+/// A file with a vote, entries, a snapshot and a purged prefix.
 fn filled(directory: &TempDir) -> RaftFile {
     let file = RaftFile::open(directory.path(), NODE).expect("a new file");
     file.save_vote(&Vote::new_committed(3, NODE)).expect("room");
@@ -65,7 +65,7 @@ fn filled(directory: &TempDir) -> RaftFile {
     file
 }
 
-/// Everything that a file holds.
+/// The whole content of a file.
 fn content(file: &RaftFile) -> impl PartialEq + std::fmt::Debug + use<> {
     (
         file.vote().expect("sound"),
@@ -83,7 +83,7 @@ fn content(file: &RaftFile) -> impl PartialEq + std::fmt::Debug + use<> {
 fn everything_is_there_after_a_kill() {
     let directory = directory();
     let file = filled(&directory);
-    // As a killed process leaves it: what is in the file now, without an orderly close.
+    // A copy without a clean close is what a killed process leaves.
     let copy = self::directory();
     fs::copy(file.path(), copy.path().join(KIND.file)).expect("room");
 
@@ -194,7 +194,8 @@ fn a_full_disk_refuses_entries_by_name_of_the_file_and_loses_none_that_it_took()
     assert_eq!(file.last(), Ok(Some(log_id(1))));
 }
 
-/// Writes raw bytes where a record is, past our own checks but with redb's page checksums in order.
+/// Overwrites or removes a record. This bypasses the record checksum and keeps redb's page
+/// checksums valid.
 fn overwrite(file: &RaftFile, table: TableDefinition<u64, &[u8]>, key: u64, bytes: Option<&[u8]>) {
     let write = begin(&file.database).expect("a transaction");
     {
@@ -265,7 +266,7 @@ fn a_snapshot_with_a_changed_or_missing_piece_is_named() {
     }
 }
 
-/// Where these bytes stand in a file, which may hold them several times: redb never writes over what it has.
+/// The offsets of these bytes in a file. redb is copy-on-write, so there may be several.
 fn places(of: &[u8], file: &[u8]) -> Vec<usize> {
     let windows = file.windows(of.len()).enumerate();
     let same = windows.filter(|(_, window)| *window == of);
@@ -297,8 +298,8 @@ fn a_changed_bit_of_any_record_behind_a_kill_is_refused_and_never_read_as_someth
     }
 }
 
-/// A file must stay readable: who changes how an entry or the state is written raises `KIND.format`, reads the older one too, and writes
-/// here what is so now.
+/// Existing files must stay readable. If the encoding of an entry or the state changes, increase
+/// `SPEC.format`, keep reading the older format, and update the values here.
 #[test]
 fn the_format_is_what_it_was() {
     let mut written = encode(&Vote::new_committed(3, NODE));

@@ -1,4 +1,4 @@
-//! What a cluster of meta nodes keeps to, whatever is killed, cut or wiped.
+//! Tests a cluster of meta nodes with kills, partitions and wiped disks.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ fn commands_of_all_nodes_have_one_order_everywhere() {
             .collect();
         for (at, proposal) in proposals {
             let answer = world.answer(at, proposal).await;
-            // Of two that overtook each other the older is refused, everywhere.
+            // If two proposals overtake each other, every node refuses the older one.
             assert!(answer.is_ok(), "{answer:?}");
         }
         world.level(&[1, 2, 3]).await;
@@ -160,7 +160,7 @@ fn a_follower_that_is_cut_off_disturbs_nobody_when_it_is_back() {
         let before = term();
         let alone = world.propose(lonely);
         world.commit(leader).await;
-        // As long as several elections take.
+        // This waits as long as several elections take.
         let why = world.answer(lonely, alone).await;
         let after = term();
         world.cut(lonely, false);
@@ -273,7 +273,7 @@ fn who_is_behind_what_is_kept_jumps_by_a_snapshot() {
         let late = (1..=3).find(|id| *id != leader).expect("three");
         world.cut(late, true);
         for number in 0..4 {
-            // Together they are sent in several pieces.
+            // Together these values need several snapshot chunks.
             let (name, value) = (format!("long-{number}"), "x".repeat(900 << 10));
             let proposal = world.propose_value(&name, value, leader);
             world
@@ -348,7 +348,7 @@ fn nobody_begins_without_all_of_the_list_and_who_comes_late_joins() {
         world.give("prod", 3);
         world.boot(2, &address(2)).await;
         world.boot(3, &address(3)).await;
-        // As long as a cluster takes to begin.
+        // This waits as long as a bootstrap takes.
         let early = world.propose(3);
         let answer = world.answer(3, early).await;
         assert_eq!(answer, Err(NotCommitted::NoLeader));
@@ -427,7 +427,7 @@ fn a_network_that_loses_every_tenth_message_commits_all_the_same() {
         world.commit(1).await;
         world.level(&[1, 2, 3]).await;
 
-        // Whoever took one may have been cut off before it answered; most are answered.
+        // The response to a committed proposal may be lost, but most arrive.
         let taken = answers.iter().filter(|answer| answer.is_ok()).count();
         assert!(taken >= 6, "{answers:?}");
     });

@@ -1,4 +1,4 @@
-//! Raft's runtime in unit tests: glommio's, or that of the simulation which runs on this thread.
+//! Raft's runtime in unit tests: the real executor, or the simulation if one runs on this thread.
 
 use std::future::Future;
 use std::ops::{Add, AddAssign, Sub, SubAssign};
@@ -16,7 +16,7 @@ use rollcall_io::raft_runtime::{Cancelled, Elapsed, ExecutorRuntime, Timeout};
 
 use super::simulation::executor::Executor;
 
-/// The runtime of whoever calls.
+/// Dispatches to the runtime of the calling thread.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Runtime;
 
@@ -24,7 +24,7 @@ pub(crate) struct Runtime;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Instant(Duration);
 
-/// When the clock of threads without a simulation began.
+/// The clock origin of threads without a simulation.
 static BEGAN: LazyLock<TokioInstant> = LazyLock::new(TokioInstant::now);
 
 impl Instant {
@@ -83,7 +83,7 @@ impl Sub for Instant {
     }
 }
 
-/// A task that goes on when its handle is dropped.
+/// The handle of a task. Dropping it does not cancel the task.
 pub(crate) struct JoinHandle<T>(Pin<Box<dyn Future<Output = Result<T, Cancelled>>>>);
 
 impl<T> Future for JoinHandle<T> {
@@ -121,7 +121,7 @@ impl AsyncRuntime for Runtime {
         };
         let (ended, result) = Self::oneshot();
         executor.spawn(async move {
-            // Nobody may wait for it.
+            // The handle may have been dropped.
             let _ = ended.send(future.await);
         });
         JoinHandle(Box::pin(async { result.await.map_err(|_| Cancelled) }))

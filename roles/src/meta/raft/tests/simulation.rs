@@ -1,8 +1,10 @@
-//! Whole meta nodes with the real openraft, in one thread and on a clock of their own, while everything below and between them fails.
+//! A deterministic simulation of meta nodes with the real openraft, on one thread, with storage and
+//! network faults.
 //!
-//! Real are the nodes with all that they decide, their log and state, and redb. Made up are the medium under redb, the network, the clock and
-//! chance. One seed is one course of events: `ROLLCALL_SIM_SEED=7 cargo test --workspace --lib a_fresh_seed` shows that of a failure again, and with
-//! `ROLLCALL_SIM_SEEDS=1000` as many are tried.
+//! The nodes, their log and state, and redb are real. The storage under redb, the network, the
+//! clock and randomness are simulated. A seed determines a run. `ROLLCALL_SIM_SEED=7 cargo test
+//! --workspace --lib a_fresh_seed` replays one, and `ROLLCALL_SIM_SEEDS=1000` sets how many seeds
+//! run.
 
 mod drive;
 pub(super) mod executor;
@@ -24,16 +26,17 @@ use rollcall_core::meta::consensus::{Leadership, NotCommitted};
 use super::runtime::Runtime;
 use world::{SEATS, World};
 
-/// How many courses of events are always tried.
+/// The default number of seeds.
 const SEEDS: u64 = 30;
-/// How many things go wrong in one course of events.
+/// The number of faults in one run.
 const FAULTS: usize = 25;
-/// A leader is there so long after the last fault.
+/// A leader must exist within this time after the last fault.
 const LED_WITHIN: Duration = Duration::from_secs(8);
-/// Everybody is level so long after it: a change of the voters that was left halfway may have to run out of patience first.
+/// All nodes must catch up within this time. An interrupted membership change may have to time out
+/// first.
 const LEVEL_WITHIN: Duration = Duration::from_secs(130);
 
-/// Says which course of events it was, and its end, if that is a failure.
+/// Prints the seed and the trace of a run that fails.
 struct Course(u64, Rc<World>);
 
 impl Drop for Course {
@@ -47,7 +50,7 @@ impl Drop for Course {
     }
 }
 
-/// Everything that happened with this seed.
+/// Runs one seed and returns its trace.
 fn course(seed: u64, disks_lie: bool) -> Vec<String> {
     let course = Course(seed, World::new(seed, disks_lie));
     let world = Rc::clone(&course.1);
@@ -72,13 +75,13 @@ async fn live(world: Rc<World>) {
         .until("an end", minute, |_| under_way.get() == 0)
         .await;
     settle(&world).await;
-    // What was answered is there even if nobody had power at the same time.
+    // Acknowledged commands survive a power loss of all nodes at once.
     (1..=SEATS).for_each(|seat| world.lose_power(world.seats.borrow()[&seat]));
     (1..=SEATS).for_each(|seat| world.start(seat));
     settle(&world).await;
 }
 
-/// Waits until one leads, all follow it, and a command from each has reached all.
+/// Waits until all nodes know the leader and a command from each has reached all.
 async fn settle(world: &Rc<World>) {
     let is_leading = |leadership| matches!(leadership, Leadership::Leads { .. });
     let is_led = |world: &World| {
@@ -137,7 +140,7 @@ fn a_fresh_seed_is_one_course_of_events() {
     assert_eq!(first.len(), second.len());
 }
 
-/// The test of the simulation itself.
+/// Checks that the simulation detects lost writes.
 #[test]
 #[should_panic(expected = "and finds")]
 fn a_disk_that_says_too_early_that_it_has_synced_is_found() {
@@ -154,7 +157,7 @@ fn a_node_whose_disk_fails_lets_its_other_tasks_run() {
         course.1.run(async move {
             (1..=SEATS).for_each(|seat| world.start(seat));
             settle(&world).await;
-            // It has no time to join before its disk fails.
+            // The node's disk fails before it can join.
             world.wipe(3);
             world.start(3);
             let newcomer = Rc::clone(&world.lives.borrow()[&13].drive);
@@ -166,7 +169,8 @@ fn a_node_whose_disk_fails_lets_its_other_tasks_run() {
             world.lose_power(1);
             Runtime::sleep(LED_WITHIN).await;
 
-            // Without a leader a proposal waits; whoever stands for election writes that first.
+            // Without a leader a proposal waits. A campaign writes its vote first, which hits the
+            // failed disk.
             let proposal = world.propose(2);
             world.lives.borrow()[&2].drive.medium.fail_after(0);
             world.at_node(2, |node| async move {
@@ -197,19 +201,19 @@ fn who_hears_a_leader_while_it_asks_for_votes_does_not_stand() {
                 matches!(leadership, Leadership::Leads { .. })
             };
             let leader = (1..=SEATS).find(leads).expect("one leads");
-            // This one would vote for the third, whatever the leader says.
+            // This follower misses the heartbeats, so it would grant the third node a pre-vote.
             world
                 .network
                 .cut
                 .borrow_mut()
                 .insert((leader, leader % SEATS + 1));
 
-            // About when the others ask each other.
+            // Resume at about the time of the followers' pre-vote.
             world.executor.freeze(leader, true);
             Runtime::sleep(world.executor.time(600_000..1_000_000)).await;
             world.executor.freeze(leader, false);
 
-            // Everybody looks all the time whether two lead.
+            // The simulation checks continuously that there is at most one leader.
             Runtime::sleep(LED_WITHIN).await;
         });
     }

@@ -1,4 +1,5 @@
-//! Meta nodes with their real files in one executor, over a network that can be cut, and a machine at each that writes down what it is told.
+//! A test cluster: meta nodes with real files on one executor, a network that can be partitioned,
+//! and a recorder of each node's events.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +20,7 @@ use tempfile::TempDir;
 
 use super::super::{RaftConsensus, RaftNode, RaftPeers, Unreachable};
 
-/// What is awaited longer than this will not come.
+/// The timeout of every wait.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 pub(super) type Node = RaftNode<Peer>;
@@ -30,27 +31,27 @@ pub(super) fn run<F: Future<Output = ()> + 'static>(test: impl FnOnce(Rc<World>)
     run_control(&ringer, |_| test(Rc::new(World::new()))).expect("an executor");
 }
 
-/// All nodes and what is between them.
+/// All nodes and their network.
 pub(super) struct World {
-    /// What every node is given at its start.
+    /// The configuration for nodes that start next.
     charter: RefCell<Charter>,
-    /// Who answers at which address of the list.
+    /// The node at each address.
     there: RefCell<BTreeMap<String, u64>>,
     nodes: RefCell<BTreeMap<u64, Rc<Node>>>,
     cut: RefCell<BTreeSet<(u64, u64)>>,
     delay: Cell<Duration>,
-    /// Each so many-th message is lost, if any.
+    /// Every nth message is lost; none if zero.
     loses: Cell<u64>,
     passed: Cell<u64>,
     machines: RefCell<BTreeMap<u64, Machine>>,
     disks: RefCell<BTreeMap<u64, Rc<TempDir>>>,
     wakers: RefCell<Vec<Waker>>,
     proposed: Cell<u64>,
-    /// The state after each place, as whoever was told it first had it.
+    /// The state at each index, as the first node to reach it had it.
     history: RefCell<BTreeMap<Place, ClusterState>>,
 }
 
-/// What the machine of one node was told.
+/// The state that results from one node's consensus events.
 #[derive(Clone, Default)]
 pub(super) struct Machine {
     pub(super) state: ClusterState,
@@ -60,7 +61,7 @@ pub(super) struct Machine {
     pub(super) answers: BTreeMap<Proposal, Result<Outcome, NotCommitted>>,
 }
 
-/// One node's side of the network.
+/// One node's end of the network.
 pub(super) struct Peer(u64, Rc<World>);
 
 impl RaftPeers for Peer {
@@ -101,7 +102,7 @@ impl World {
         }
     }
 
-    /// A message goes from one node to another: late, or never.
+    /// Delays a message. Never returns if the message is lost.
     async fn pass(&self, from: u64, to: u64) {
         if !self.delay.get().is_zero() {
             rt::sleep(self.delay.get()).await;
@@ -115,7 +116,7 @@ impl World {
         }
     }
 
-    /// Starts a node in its directory; `told` is called with what its machine is told.
+    /// Starts a node in its directory and records its events.
     pub(super) async fn start(self: &Rc<Self>, id: u64) -> Rc<Node> {
         let disk = {
             let mut disks = self.disks.borrow_mut();
@@ -132,20 +133,20 @@ impl World {
         node
     }
 
-    /// Starts a node that answers at this address of the list and does what the list asks for.
+    /// Starts a node at this address and bootstraps it.
     pub(super) async fn boot(self: &Rc<Self>, id: u64, at: &str) {
         self.there.borrow_mut().insert(at.to_owned(), id);
         let (node, at) = (self.start(id).await, at.to_owned());
         rt::spawn(async move { node.boot(&at).await });
     }
 
-    /// What nodes are given that start from here on.
+    /// Sets the cluster name and size for nodes that start later.
     pub(super) fn give(&self, name: &str, count: u64) {
         self.charter
             .replace(Charter::new(name, (1..=count).map(address)));
     }
 
-    /// Starts nodes 1 to `count`, which begin a cluster; ends when one leads and the others know.
+    /// Bootstraps a cluster of nodes 1 to `count`. Returns the leader once all nodes know it.
     pub(super) async fn found(self: &Rc<Self>, count: u64) -> u64 {
         self.give("prod", count);
         for id in 1..=count {
@@ -162,7 +163,7 @@ impl World {
         leader
     }
 
-    /// Ends a node as a kill does: nothing it says from here on arrives, nothing more is written.
+    /// Stops a node like a kill: it sends and writes nothing more.
     pub(super) async fn kill(&self, id: u64) {
         let node = self.nodes.borrow_mut().remove(&id).expect("it runs");
         node.stop().await;
@@ -177,7 +178,7 @@ impl World {
         self.machines.borrow()[&id].clone()
     }
 
-    /// Cuts a node off from all others, or ends that.
+    /// Partitions a node from all others, or heals the partition.
     pub(super) fn cut(&self, id: u64, is_cut: bool) {
         let mut cut = self.cut.borrow_mut();
         cut.retain(|(from, to)| *from != id && *to != id);
@@ -187,12 +188,12 @@ impl World {
         }
     }
 
-    /// Makes every message take so long.
+    /// Sets the latency of every message.
     pub(super) fn slow(&self, delay: Duration) {
         self.delay.set(delay);
     }
 
-    /// Loses each so many-th message; none with 0.
+    /// Loses every nth message; none if zero.
     pub(super) fn lose(&self, each: u64) {
         self.loses.set(each);
     }
@@ -223,7 +224,7 @@ impl World {
         self.wakers.borrow_mut().drain(..).for_each(Waker::wake);
     }
 
-    /// Waits until something is so; it is looked at after whatever any machine is told.
+    /// Waits for a condition, which is checked after every event.
     pub(super) async fn until(&self, what: &str, is_so: impl Fn(&BTreeMap<u64, Machine>) -> bool) {
         let met = poll_fn(|cx| {
             if is_so(&self.machines.borrow()) {
@@ -252,7 +253,7 @@ impl World {
         leader(&self.machines.borrow()).expect("it was so a moment ago")
     }
 
-    /// Waits until a node knows that these vote, and no others, and no change is under way.
+    /// Waits until a node knows exactly these voters, with no change in progress.
     pub(super) async fn voters(&self, at: u64, voters: &[u64]) {
         let voters: BTreeSet<_> = voters.iter().copied().collect();
         let mut metrics = self.node(at).raft.metrics();
@@ -267,7 +268,8 @@ impl World {
         );
     }
 
-    /// Waits until a node knows that another one votes: mostly while that change is under way, as the last step of it takes a commit more.
+    /// Waits until a node sees `newcomer` as a voter. The change is then usually still in progress,
+    /// because its last step needs another commit.
     pub(super) async fn halfway(&self, at: u64, newcomer: u64) {
         let mut metrics = self.node(at).raft.metrics();
         let met = metrics.wait_for(|metrics| {
@@ -296,7 +298,7 @@ impl World {
         Proposal(number)
     }
 
-    /// What became of a proposal.
+    /// Waits for the result of a proposal.
     pub(super) async fn answer(&self, at: u64, to: Proposal) -> Result<Outcome, NotCommitted> {
         let is_answered =
             |machines: &BTreeMap<u64, Machine>| machines[&at].answers.contains_key(&to);
@@ -304,14 +306,14 @@ impl World {
         self.machines.borrow()[&at].answers[&to].clone()
     }
 
-    /// Proposes at a node, which must be taken.
+    /// Proposes at a node and asserts that the command is committed.
     pub(super) async fn commit(&self, at: u64) {
         let proposal = self.propose(at);
         let answer = self.answer(at, proposal).await;
         assert!(answer.is_ok(), "{answer:?}");
     }
 
-    /// Waits until all these nodes were told the same, and one of them all that was committed.
+    /// Waits until these nodes have all applied the same index.
     pub(super) async fn level(&self, among: &[u64]) {
         let newest = |machines: &BTreeMap<u64, Machine>| {
             among
@@ -335,7 +337,7 @@ impl Machine {
             Told::Committed(place, command) => {
                 assert!(place > self.place, "{place:?} after {:?}", self.place);
                 self.place = place;
-                // Refusals are the same everywhere, too.
+                // Every node refuses the same commands.
                 let _ = self.state.apply(command);
             }
             Told::Jumped(place, state) => {
@@ -355,7 +357,7 @@ impl Machine {
     }
 }
 
-/// Where a node is said to be.
+/// The address of a node.
 pub(super) fn address(id: u64) -> String {
     format!("127.0.0.{id}:9614")
 }

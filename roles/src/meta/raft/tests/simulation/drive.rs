@@ -1,4 +1,5 @@
-//! The disk of one life of a node: what the node orders is done on the real Raft file, after a while, or never.
+//! The simulated disk thread of one process. It runs jobs on the real Raft file after a delay, or
+//! never.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -10,24 +11,24 @@ use super::super::super::file::RaftFile;
 use super::executor::Executor;
 use super::medium::Medium;
 
-/// How long a write takes, in microseconds.
+/// The duration of a write, in microseconds.
 const WRITE_MICROS: std::ops::Range<u64> = 200..6_000;
 
-/// A disk in use.
+/// The disk of a running node.
 pub(super) struct Drive {
     pub(super) medium: Medium,
-    /// Nothing once it is closed, or without power.
+    /// `None` after a close or a power loss.
     pub(super) file: RefCell<Option<RaftFile>>,
     orders: Receiver<Order>,
     is_busy: Cell<bool>,
-    /// What each write takes in addition.
+    /// The extra delay of each write.
     pub(super) stall: Cell<Duration>,
-    /// The medium fails as the power does: in the middle of a write.
+    /// A storage failure also cuts the power, in the middle of a write.
     pub(super) ends_with_medium: Cell<bool>,
 }
 
 impl Drive {
-    /// Opens the file on this medium, which must be sound whatever happened to it.
+    /// Opens the Raft file, which must be valid after any fault.
     pub(super) fn open(medium: Medium, node: u64) -> (Disk, Rc<Self>) {
         let file = RaftFile::on(medium.clone(), node);
         let file = file.unwrap_or_else(|what| panic!("the file of node {node}: {what}"));
@@ -43,13 +44,13 @@ impl Drive {
         (disk, Rc::new(drive))
     }
 
-    /// The next order, if it is time for one.
+    /// The next command, unless one is running.
     pub(super) fn next(&self) -> Option<Order> {
         let order = (!self.is_busy.get()).then(|| self.orders.try_recv().ok());
         order.flatten().inspect(|_| self.is_busy.set(true))
     }
 
-    /// Does what was ordered, if there is power until then.
+    /// Runs a command after its delay, unless the power fails first.
     pub(super) async fn carry_out(&self, order: Order, executor: &Rc<Executor>) {
         let takes = self.stall.get() + executor.time(WRITE_MICROS);
         Rc::clone(executor).sleep(takes).await;
@@ -61,20 +62,20 @@ impl Drive {
             }
             Order::Close(closed) => {
                 self.file.take();
-                // Whoever waits for it may have been killed.
+                // The waiting task may have been killed.
                 let _ = closed.send(());
             }
         }
         self.is_busy.set(false);
     }
 
-    /// Whether this life is to end, as the medium did in the middle of a write.
+    /// Whether the process must end because the power failed during a write.
     pub(super) fn has_lost_power(&self) -> bool {
         let is_in_use = self.file.borrow().is_some();
         is_in_use && self.ends_with_medium.get() && self.medium.has_failed()
     }
 
-    /// Takes the power away; gives what a start will find.
+    /// Cuts the power and returns the storage that the next start finds.
     pub(super) fn lose_power(&self, chance: &Executor) -> Medium {
         let left = self.medium.after_power_failure(chance);
         self.file.take();

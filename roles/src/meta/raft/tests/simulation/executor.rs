@@ -1,7 +1,9 @@
-//! One thread with a clock of its own: which task runs next is drawn by seed, and time goes on only when nobody can run.
+//! A single-threaded executor with a simulated clock. The seed picks the next task, and time
+//! advances only when no task can run.
 //!
-//! Timers end one at a time, each when all that followed from the one before it is done. So no task ever has the choice between two things that
-//! are ready, which tokio's `select!` would make by chance; and as the next task is drawn, it does not count in which order tokio woke them.
+//! Timers fire one at a time, each after all work from the previous one is done. So a task never
+//! has two ready branches, between which tokio's `select!` would choose randomly. Because the seed
+//! picks the task, the order of tokio's wakeups does not matter.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,10 +18,10 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
-/// Whose tasks are neither frozen nor killed: the network, the disks and the test.
+/// The owner of the tasks that are never frozen or killed: the network, the disks and the test.
 pub(super) const WORLD: u64 = 0;
 
-/// More tasks and timers than this do not follow from one timer.
+/// The most tasks and timers that one timer may cause. More indicate a busy loop.
 const BORN_AT_ONCE_MAX: u64 = 10_000;
 
 thread_local! {
@@ -28,14 +30,15 @@ thread_local! {
 
 type Ready = Arc<Mutex<BTreeSet<u64>>>;
 
-/// What runs the nodes of one simulation.
+/// Runs the nodes of one simulation.
 pub(in crate::meta::raft::tests) struct Executor {
     now: Cell<Duration>,
     draws: RefCell<StdRng>,
-    /// How many tasks and timers there were, and how many when time last went on.
+    /// The number of tasks and timers created so far. The next field is its value when time last
+    /// advanced.
     born: Cell<u64>,
     born_before: Cell<u64>,
-    /// Whose task runs: what it begins belongs to the same node.
+    /// The node of the running task, which owns the tasks that it spawns.
     node: Cell<u64>,
     tasks: RefCell<BTreeMap<u64, Task>>,
     ready: Ready,
@@ -68,12 +71,12 @@ impl Executor {
         })
     }
 
-    /// The one of this thread, if a simulation runs here.
+    /// The executor of this thread, if a simulation is running.
     pub(in crate::meta::raft::tests) fn running() -> Option<Rc<Self>> {
         RUNNING.with_borrow(Clone::clone)
     }
 
-    /// Runs until this task of the world has ended; `look` is called after each step of any task.
+    /// Runs until `main` ends. Calls `after_step` after each step of any task.
     pub(super) fn run(
         self: &Rc<Self>,
         main: impl Future<Output = ()> + 'static,
@@ -95,11 +98,11 @@ impl Executor {
         self.kill(|_| true);
     }
 
-    /// Takes one task that can run a step further.
+    /// Polls one runnable task. Returns `false` if there is none.
     fn step(self: &Rc<Self>) -> bool {
         let able: Vec<_> = {
             let (mut ready, tasks) = (self.ready(), self.tasks.borrow());
-            // Who has ended may have been woken all the same.
+            // A finished task may still have been woken.
             ready.retain(|id| tasks.contains_key(id));
             let is_able = |id: &&u64| !self.is_frozen(tasks[*id].node);
             ready.iter().filter(is_able).copied().collect()
@@ -126,7 +129,7 @@ impl Executor {
         true
     }
 
-    /// Lets time go on to the next timer of a node that is not frozen.
+    /// Advances time to the next timer of a node that is not frozen.
     fn end_timer(&self) {
         let mut timers = self.timers.borrow_mut();
         let next = timers.iter().find(|(_, timer)| !self.is_frozen(timer.node));
@@ -142,30 +145,30 @@ impl Executor {
         }
     }
 
-    /// Begins a task of the node that runs.
+    /// Spawns a task for the running node.
     pub(in crate::meta::raft::tests) fn spawn(&self, future: impl Future<Output = ()> + 'static) {
         self.spawn_at(self.node.get(), future);
     }
 
-    /// Begins a task of this node.
+    /// Spawns a task for this node.
     pub(super) fn spawn_at(&self, node: u64, future: impl Future<Output = ()> + 'static) {
         let (id, future) = (self.number(), Box::pin(future));
         self.tasks.borrow_mut().insert(id, Task { node, future });
         self.ready().insert(id);
     }
 
-    /// Ends all tasks of these nodes where they stand.
+    /// Drops all tasks of the selected nodes.
     pub(super) fn kill(&self, is_killed: impl Fn(u64) -> bool) {
         let killed: Vec<_> = {
             let mut tasks = self.tasks.borrow_mut();
             let killed = tasks.extract_if(.., |_, task| is_killed(task.node));
             killed.collect()
         };
-        // What they hold may wake or end others.
+        // Dropped outside the borrow, because their destructors may wake or end other tasks.
         drop(killed);
     }
 
-    /// Stops the tasks and timers of a node, or lets them go on.
+    /// Suspends or resumes the tasks and timers of a node.
     pub(super) fn freeze(&self, node: u64, is_frozen: bool) {
         let mut frozen = self.frozen.borrow_mut();
         if is_frozen {
@@ -183,7 +186,7 @@ impl Executor {
         self.now.get()
     }
 
-    /// Ends when its timer was the next, never by the clock alone.
+    /// Completes only when its own timer fires, not as soon as the clock passes its deadline.
     pub(in crate::meta::raft::tests) fn sleep(self: Rc<Self>, duration: Duration) -> Sleep {
         let key = (self.now() + duration, self.number());
         let timer = Timer {
@@ -198,17 +201,17 @@ impl Executor {
         self.draws.borrow_mut().r#gen()
     }
 
-    /// A number below this one.
+    /// A random number below `end`.
     pub(super) fn below(&self, end: usize) -> usize {
         self.draws.borrow_mut().gen_range(0..end)
     }
 
-    /// Whether something comes to pass that does so often in a thousand times.
+    /// Returns `true` with this probability, in thousandths.
     pub(super) fn chance(&self, in_a_thousand: usize) -> bool {
         self.below(1_000) < in_a_thousand
     }
 
-    /// A time between these, in microseconds.
+    /// A random duration from a range of microseconds.
     pub(super) fn time(&self, micros: Range<u64>) -> Duration {
         Duration::from_micros(self.draws.borrow_mut().gen_range(micros))
     }
@@ -225,7 +228,7 @@ impl Executor {
     }
 }
 
-/// A simulation has this thread for itself until it ends, also by a panic.
+/// Reserves the thread for one simulation until it ends or panics.
 struct Running;
 
 impl Running {

@@ -1,4 +1,4 @@
-//! What goes wrong in a simulation. Each fault ends by itself, however many others there are meanwhile.
+//! The faults of the simulation. Each ends by itself, regardless of overlapping faults.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -12,28 +12,28 @@ use super::super::runtime::Runtime;
 use super::network::QUIET;
 use super::world::{SEATS, World};
 
-/// One fault; nodes by the seats that they have.
+/// One fault. A number is the position of a node, from 1.
 #[derive(Clone, Copy, Debug)]
 enum Fault {
     PowerFails(u64),
-    /// After so many calls to the disk.
+    /// The power fails after this many storage calls.
     PowerFailsInWrite(u64, usize),
-    /// Likewise, but the node runs on, until somebody starts it again.
+    /// The storage fails after this many calls, and the node runs on until it is restarted.
     DiskFails(u64, usize),
     DiskStalls(u64),
     DiskIsLost(u64),
     Freezes(u64),
     IsCutOff(u64),
-    /// Nothing goes from the first to the second.
+    /// Messages from the first node to the second are dropped.
     OneWayCut(u64, u64),
     NetworkIsBad,
     Stops(u64),
-    /// It makes a snapshot and forgets its log.
+    /// The node takes a snapshot and purges its log.
     Forgets(u64),
 }
 
 impl World {
-    /// Has something go wrong, for a while.
+    /// Injects a random fault for a random time.
     pub(super) fn trouble(self: &Rc<Self>, under_way: &Rc<Cell<usize>>) {
         let fault = self.draw_fault();
         let time = self.executor.time(50_000..3_000_000);
@@ -129,7 +129,7 @@ impl World {
             Fault::Forgets(seat) => self.at_node(id(seat), |node| async move {
                 let applied = node.raft.metrics().borrow().last_applied;
                 let trigger = node.raft.trigger();
-                // It may have ended, or be about to.
+                // Raft may have stopped, or be about to.
                 let _ = trigger.snapshot().await;
                 let _ = trigger
                     .purge_log(applied.map_or(0, |applied| applied.index))
@@ -160,7 +160,7 @@ impl World {
             .retain(|way| !ways.contains(way));
     }
 
-    /// One lost disk is made good by the others, a second one before that is more than Raft can bear.
+    /// Raft tolerates a lost disk only after the previous one has been replaced.
     fn may_lose_a_disk(&self) -> bool {
         let present: BTreeSet<_> = self.seats.borrow().values().copied().collect();
         let lives = self.lives.borrow();

@@ -1,4 +1,4 @@
-//! What must be true of Raft at every moment, and what is remembered to know it.
+//! Checks Raft's invariants after every step of the simulation.
 
 use std::collections::BTreeMap;
 
@@ -14,31 +14,32 @@ use super::super::world::Machine;
 use super::world::Node;
 use crate::meta::database::encode;
 
-/// What the nodes of one simulation have said and done.
+/// The history that the invariants need.
 #[derive(Default)]
 pub(super) struct Ledger {
-    /// Who leads in a term. openraft may elect two one after the other, but only one of them can commit anything, and leads only then.
+    /// The leader of each term. openraft may elect two in succession, but only one can commit, and
+    /// only that one counts as the leader.
     leaders: BTreeMap<u64, u64>,
-    /// What has a place for ever, as whoever applied it first had it.
+    /// The committed entries, as the first node to apply each had them.
     committed: BTreeMap<u64, (LogId, Vec<u8>)>,
-    /// The last of it in each term.
+    /// The last committed entry of each term.
     ends: BTreeMap<u64, LogId>,
-    /// Up to where this life of a node has applied.
+    /// The last applied entry of each running process.
     applied: BTreeMap<u64, Option<LogId>>,
-    /// The state after each place, as whoever was told it first had it.
+    /// The state at each index, as the first node to reach it had it.
     states: BTreeMap<Place, ClusterState>,
     promises: BTreeMap<u64, Promise>,
 }
 
-/// What others rely on, whatever becomes of a node's power.
+/// What a node has acknowledged, and so must keep across a power loss.
 #[derive(Clone, Copy, Default)]
 struct Promise {
     vote: Option<Vote<u64>>,
-    /// The end of its log, as it was acknowledged to the leader of this vote.
+    /// The end of the log that was acknowledged to the leader with this vote.
     written: Option<(Vote<u64>, LogId)>,
 }
 
-/// Votes have no order among all of them, so `max` does not know them.
+/// Like `max`, for votes, which are only partially ordered.
 fn raise<T: PartialOrd>(held: &mut T, said: T) {
     if said > *held {
         *held = said;
@@ -46,7 +47,7 @@ fn raise<T: PartialOrd>(held: &mut T, said: T) {
 }
 
 impl Ledger {
-    /// Notes what a node answers: from here on it must be so.
+    /// Records what a node acknowledges in a response.
     pub(super) fn note(&mut self, node: u64, request: &Request, reply: &Reply) {
         let promise = self.promises.entry(node).or_default();
         match (request, reply) {
@@ -65,7 +66,7 @@ impl Ledger {
         }
     }
 
-    /// A node finds this when it starts.
+    /// Checks that a starting node's file has everything that it acknowledged.
     pub(super) fn start(&mut self, node: u64, file: &RaftFile) {
         let promise = self.promises.entry(node).or_default();
         let (vote, last) = (file.vote().expect("sound"), file.last().expect("sound"));
@@ -86,7 +87,7 @@ impl Ledger {
         self.applied.insert(node, None);
     }
 
-    /// Looks at a node that runs.
+    /// Checks that a node's applied entries match those of the other nodes.
     pub(super) fn look(&mut self, id: u64, node: &Node, file: Option<&RaftFile>) {
         let applied = node.raft.metrics().borrow().last_applied;
         let former = self.applied.get(&id).copied().flatten();
@@ -109,7 +110,7 @@ impl Ledger {
         }
     }
 
-    /// Looks at who says that it leads: at most one at a time, and it has applied what others committed before.
+    /// Checks that at most one node leads, and that it has applied the commits of earlier terms.
     pub(super) fn compare<'a>(&mut self, nodes: impl Iterator<Item = (u64, &'a Node)>) {
         let mut leading = None;
         for (id, node) in nodes {
@@ -128,7 +129,7 @@ impl Ledger {
         }
     }
 
-    /// The machine of a node was told something.
+    /// Checks that a node's state matches that of the other nodes at the same index.
     pub(super) fn hear(&mut self, machine: &Machine) {
         let first = self.states.entry(machine.place);
         let first = first.or_insert_with(|| machine.state.clone());

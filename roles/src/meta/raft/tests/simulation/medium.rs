@@ -1,4 +1,5 @@
-//! A medium under the real Raft file: it loses what was not synced when the power fails, and says no when it is told to.
+//! Simulated storage under the real Raft file. It loses unsynced writes in a power failure, and
+//! fails on demand.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{io, mem};
@@ -7,21 +8,21 @@ use redb::StorageBackend;
 
 use super::executor::Executor;
 
-/// The medium of one life of a node. Clones are the same.
+/// The storage of one process. Clones share the content.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Medium(Arc<Mutex<Content>>);
 
 #[derive(Debug, Default)]
 struct Content {
-    /// What a reader finds.
+    /// The bytes that reads return.
     seen: Vec<u8>,
-    /// What survives whatever happens.
+    /// The bytes that survive any fault.
     synced: Vec<u8>,
-    /// What was changed since, in its sequence.
+    /// The changes since the last sync, in order.
     changes: Vec<Change>,
-    /// How many calls it still carries out, if not all.
+    /// The number of calls until the storage fails, if a failure is scheduled.
     left: Option<usize>,
-    /// A planted bug: what survives instead, without all that was synced last.
+    /// A planted bug: the bytes that survive instead, without the last sync.
     outdated: Option<Vec<u8>>,
 }
 
@@ -45,23 +46,23 @@ impl Change {
 }
 
 impl Medium {
-    /// From here on it says that changes are synced when only those before them are.
+    /// Makes every later sync persist only the changes of the previous sync.
     pub(super) fn lie(&self) {
         let mut content = self.content();
         content.outdated = Some(content.synced.clone());
     }
 
-    /// Carries out so many calls more, and refuses all that follow.
+    /// Fails all calls after this many more.
     pub(super) fn fail_after(&self, calls: usize) {
         self.content().left = Some(calls);
     }
 
-    /// Whether it has refused a call.
+    /// Whether the storage has failed.
     pub(super) fn has_failed(&self) -> bool {
         self.content().left == Some(0)
     }
 
-    /// What a start finds when the power has failed: of what was not synced each page may be there, or half of it, or nothing.
+    /// The storage after a power failure. Each unsynced write is kept, torn or lost.
     pub(super) fn after_power_failure(&self, chance: &Executor) -> Self {
         let mut content = self.content();
         content.left = Some(0);

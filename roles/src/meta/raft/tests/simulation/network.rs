@@ -1,6 +1,8 @@
-//! The network between the nodes of a simulation: messages are late, lost, doubled and overtake each other, each way by itself.
+//! The simulated network. Messages are delayed, lost, duplicated and reordered, independently in
+//! each direction.
 //!
-//! Who waits for one that is lost is told that there is no way when real links would know it: they take a peer that is silent for gone.
+//! The sender of a lost message gets an error after the time in which a real link would detect a
+//! silent peer.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -17,18 +19,18 @@ use super::super::runtime::Runtime;
 use super::executor::{Executor, WORLD};
 use super::world::World;
 
-/// How the network is.
+/// The current network conditions.
 pub(super) struct Network {
-    /// Ways on which nothing arrives: from, to.
+    /// The partitioned directions, as (from, to).
     pub(super) cut: RefCell<BTreeSet<(u64, u64)>>,
-    /// Of a thousand messages.
+    /// Lost messages per thousand.
     pub(super) lost: Cell<usize>,
-    /// Of a thousand requests.
+    /// Duplicated requests per thousand.
     pub(super) doubled: Cell<usize>,
     pub(super) micros: RefCell<Range<u64>>,
 }
 
-/// What a message takes while nothing is wrong.
+/// The latency of a healthy network, in microseconds.
 pub(super) const QUIET: Range<u64> = 100..2_000;
 
 impl Default for Network {
@@ -43,7 +45,7 @@ impl Default for Network {
 }
 
 impl Network {
-    /// Lets a message go from one node to another; whether it arrives.
+    /// Delays a message and returns whether it arrives.
     async fn pass(&self, from: u64, to: u64, executor: &Rc<Executor>) -> bool {
         let takes = executor.time(self.micros.borrow().clone());
         Rc::clone(executor).sleep(takes).await;
@@ -51,7 +53,7 @@ impl Network {
     }
 }
 
-/// One node's side of the network.
+/// One node's end of the network.
 pub(super) struct Peer(pub(super) u64, pub(super) Rc<World>);
 
 impl RaftPeers for Peer {
@@ -72,7 +74,7 @@ impl RaftPeers for Peer {
                 if network.pass(to.0, me, executor).await
                     && let Some(answered) = answered.take()
                 {
-                    // Whoever asked may have been killed, or waits no more.
+                    // The requester may have been killed or timed out.
                     let _ = answered.send(reply);
                 }
             });

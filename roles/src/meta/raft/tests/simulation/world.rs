@@ -1,4 +1,4 @@
-//! Meta nodes with their disks and their network, all of it made up but the nodes.
+//! Real meta nodes with simulated disks and a simulated network.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -27,28 +27,28 @@ use crate::meta::database::decode;
 
 pub(super) type Node = RaftNode<Peer>;
 
-/// How many nodes there are, each with an address of its own.
+/// The number of nodes. Each has its own address.
 pub(super) const SEATS: u64 = 3;
 
-/// Everything there is.
+/// The whole simulation.
 pub(super) struct World {
     pub(super) executor: Rc<Executor>,
     pub(super) network: Network,
-    /// A planted bug: see [`Medium::lie`].
+    /// A planted bug: see [`SimStorage::fake_syncs`].
     disks_lie: bool,
-    /// Which node is at which address: another one after its disk was lost.
+    /// The id of the node at each position. It changes when the disk is lost.
     pub(super) seats: RefCell<BTreeMap<u64, u64>>,
     pub(super) lives: RefCell<BTreeMap<u64, Life>>,
-    /// What those hold that have no power.
+    /// The storage of the nodes that are powered off.
     media: RefCell<BTreeMap<u64, Medium>>,
     pub(super) ledger: RefCell<Ledger>,
     pub(super) trace: RefCell<Vec<String>>,
     proposed: Cell<i64>,
 }
 
-/// One node from its start to its end.
+/// One run of a node.
 pub(super) struct Life {
-    /// Nothing until it has read its disk.
+    /// `None` until the node has read its disk.
     pub(super) node: Option<Rc<Node>>,
     pub(super) drive: Rc<Drive>,
     pub(super) machine: Machine,
@@ -69,7 +69,7 @@ impl World {
         })
     }
 
-    /// Runs this, and looks at everything after each step.
+    /// Runs a scenario and checks the invariants after each step.
     pub(super) fn run(self: &Rc<Self>, life: impl Future<Output = ()> + 'static) {
         self.executor.run(life, || self.look());
         self.lives.take();
@@ -100,7 +100,7 @@ impl World {
         self.trace.borrow_mut().push(format!("{now:?} {what}"));
     }
 
-    /// Gives the node at this address power, if it has none.
+    /// Powers on the node at this position, unless it is running.
     pub(super) fn start(self: &Rc<Self>, seat: u64) {
         let id = self.seats.borrow()[&seat];
         if self.lives.borrow().contains_key(&id) {
@@ -158,7 +158,7 @@ impl World {
         }
     }
 
-    /// Ends a node where it stands; of what its disk had not synced some is lost.
+    /// Kills a node. Some of its unsynced writes are lost.
     pub(super) fn lose_power(&self, id: u64) {
         let Some(life) = self.lives.borrow_mut().remove(&id) else {
             return;
@@ -169,7 +169,7 @@ impl World {
         self.executor.kill(|node| node == id);
     }
 
-    /// Has another node answer at this address, with an empty disk; the former one is gone for ever.
+    /// Replaces the node at this position with a new node that has an empty disk.
     pub(super) fn wipe(&self, seat: u64) {
         let id = self.seats.borrow()[&seat];
         self.lose_power(id);
@@ -178,7 +178,7 @@ impl World {
         self.note(format_args!("{id} loses its disk"));
     }
 
-    /// Has a node that runs do something of its own accord.
+    /// Spawns a task on a node, if it is running.
     pub(super) fn at_node<F: Future<Output = ()> + 'static>(
         &self,
         id: u64,
@@ -193,14 +193,14 @@ impl World {
         self.lives.borrow().get(&id)?.node.clone()
     }
 
-    /// Which node answers at this address.
+    /// The running node at this address.
     pub(super) fn at(&self, at: &str) -> Option<u64> {
         let seats = self.seats.borrow();
         let (_, id) = seats.iter().find(|(seat, _)| address(**seat) == at)?;
         self.node(*id).map(|_| *id)
     }
 
-    /// A request reaches a node; ends when its answer leaves.
+    /// Delivers a request to a node and returns its response.
     pub(super) async fn serve(
         self: &Rc<Self>,
         from: u64,
@@ -216,13 +216,13 @@ impl World {
             world.ledger.borrow_mut().note(to, &asked, &said);
             let (asked, said) = (request.len(), answer.len());
             world.note(format_args!("{from} asks {to}: {asked}, {said} bytes"));
-            // The way back may be lost.
+            // The requester may be gone.
             let _ = done.send(answer);
         });
         answer.await.map_err(|_| Unreachable)
     }
 
-    /// Proposes a command of its own at a node.
+    /// Proposes a unique command at a node.
     pub(super) fn propose(&self, at: u64) -> Proposal {
         let number = self.proposed.get() + 1;
         self.proposed.set(number);
@@ -238,13 +238,13 @@ impl World {
         proposal
     }
 
-    /// What became of a proposal, once that is known.
+    /// The result of a proposal, once it is known.
     pub(super) fn answer(&self, at: u64, to: Proposal) -> Option<Result<Outcome, NotCommitted>> {
         let lives = self.lives.borrow();
         lives[&at].machine.answers.get(&to).cloned()
     }
 
-    /// Waits so long at most until something is so.
+    /// Waits for a condition, and panics after the timeout.
     pub(super) async fn until(&self, what: &str, within: Duration, is_so: impl Fn(&Self) -> bool) {
         let end = self.executor.now() + within;
         while !is_so(self) {
