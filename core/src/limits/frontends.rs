@@ -1,0 +1,177 @@
+//! Limits for the gRPC, Nacos, DNS and HTTP front ends.
+
+use std::time::Duration;
+
+use super::admin::PROVIDED_BYTES_MAX;
+
+/// Maximum size of a gRPC message from a client: a batch of 10,000 instances with their metadata.
+pub const GRPC_MESSAGE_BYTES_MAX: usize = 8 << 20;
+/// Maximum size of a message on a client's stream, which carries only its responses.
+pub const GRPC_ANSWER_BYTES_MAX: usize = 64 << 10;
+/// Maximum total size of the partial gRPC messages on one core. The connection that would exceed it
+/// is refused. The first [`GRPC_RESPONSE_BYTES_MAX`] bytes of each connection are not counted, so
+/// large messages cannot block other clients' small ones.
+pub const GRPC_PARTIAL_BYTES_MAX: usize = 64 << 20;
+/// Time allowed for a client to send a gRPC call, and again to read the response.
+pub const GRPC_CALL_MAX: Duration = Duration::from_secs(30);
+/// Maximum number of concurrent gRPC calls per connection.
+pub const GRPC_CALLS_MAX: u32 = 128;
+/// Maximum size of the headers of a gRPC call.
+pub const GRPC_HEAD_BYTES_MAX: u32 = 16 << 10;
+/// The HTTP/2 flow control window of a gRPC connection. It is replenished as bytes are read, so it
+/// does not limit the message size.
+pub const GRPC_WINDOW_BYTES: u32 = 64 << 10;
+/// A Nacos client that has been silent for this long is probed. Clients normally send something
+/// every 5 s.
+pub const NACOS_SILENCE_MAX: Duration = Duration::from_secs(20);
+/// A probed Nacos client is considered gone if it does not respond within this time.
+pub const NACOS_PROBE_MAX: Duration = Duration::from_secs(3);
+/// Interval between checks for silent Nacos connections.
+pub const NACOS_LOOK_EVERY: Duration = Duration::from_secs(1);
+/// Maximum number of concurrent requests per core for the list of all services. Each scans every
+/// service.
+pub const NACOS_LISTS_MAX: usize = 16;
+/// Maximum number of pending requests from one core's Nacos clients to the control executor.
+pub const NACOS_ASKS_MAX: usize = 1_024;
+/// Minimum grace period for the instances of a Nacos client whose connection we closed. Some
+/// clients register again only 30 s after reconnecting.
+pub const NACOS_GRACE_MIN: Duration = Duration::from_secs(35);
+/// Maximum number of persistent instances in a cluster. Leaves room for operators' values in the
+/// same store.
+pub const NACOS_PERSISTENT_MAX: usize = 9_000;
+/// Maximum total size of the persistent instances in a cluster.
+pub const NACOS_PERSISTENT_BYTES_MAX: usize = PROVIDED_BYTES_MAX / 2;
+/// Maximum size of one persistent instance, including its metadata.
+pub const NACOS_PERSISTENT_ONE_BYTES_MAX: usize = 8 << 10;
+/// Maximum number of concurrent persistent writes per core, so that operators' commands do not
+/// queue long behind them.
+pub const NACOS_STORES_MAX: usize = 16;
+/// Maximum number of a Nacos client's labels that are stored for operators to see.
+pub const NACOS_LABELS_MAX: usize = 16;
+/// Maximum size of one stored label of a Nacos client.
+pub const NACOS_LABEL_BYTES_MAX: usize = 256;
+/// Delay before clients are notified of changed service settings. By then all nodes have the
+/// change.
+pub const NACOS_SETTINGS_KNOWN_AFTER: Duration = Duration::from_secs(1);
+/// Interval between health checks of one persistent instance.
+pub const NACOS_LOOK_AT_EACH: Duration = Duration::from_secs(5);
+/// Timeout of one health check.
+pub const NACOS_LOOK_MAX: Duration = Duration::from_secs(3);
+/// Number of consecutive health checks that must agree before an instance's health changes.
+pub const NACOS_LOOKS_AGREE: u32 = 3;
+/// Maximum number of concurrent health checks per node. Each uses a file descriptor.
+pub const NACOS_LOOKS_MAX: usize = 256;
+/// Maximum number of health checks per host and second, so that the registry cannot be made to
+/// flood a host.
+pub const NACOS_LOOKS_PER_HOST_MAX: usize = 20;
+/// An instance kept alive by HTTP heartbeats becomes unhealthy after this long without one.
+pub const NACOS_BEAT_MAX: Duration = Duration::from_secs(15);
+/// Such an instance is removed after this long without a heartbeat. Its metadata can override this.
+pub const NACOS_BEAT_GONE: Duration = Duration::from_secs(30);
+/// Upper bound for the heartbeat expiry that an instance's metadata may set.
+pub const NACOS_BEAT_GONE_MAX: Duration = Duration::from_secs(3_600);
+/// Timeout for a request forwarded to the node responsible for an HTTP client. After it, the
+/// forwarding node handles the request itself.
+pub const NACOS_VISIT_MAX: Duration = Duration::from_millis(1_000);
+/// Maximum number of HTTP client connections. Clients open one per request, keep one alive, or
+/// long-poll on one. One address may use half of them.
+pub const NACOS_HTTP_CONNECTIONS_MAX: usize = 40_000;
+/// Maximum number of connectionless clients per address that one core's session tracks.
+pub const NACOS_VISITORS_PER_ADDRESS_MAX: usize = 10_000;
+/// Maximum number of clients per address that receive changes by UDP push, which uses file
+/// descriptors. Other clients only poll.
+pub const NACOS_TOLD_PER_ADDRESS_MAX: usize = 64;
+/// Maximum total number of clients that receive changes by UDP push.
+pub const NACOS_TOLD_MAX: usize = 4_096;
+/// How long an HTTP client stays subscribed to a service after its last request for it. Clients
+/// poll every 10 s.
+pub const NACOS_ASKED_MAX: Duration = Duration::from_secs(30);
+/// How long a Nacos subscription or query waits for the instance list. The client itself gives up
+/// after 3 s.
+pub const NACOS_LIST_MAX: Duration = Duration::from_millis(2_500);
+/// Maximum size of a DNS query over UDP, and the EDNS payload size that we advertise. Leaves room
+/// for unknown options.
+pub const DNS_QUESTION_BYTES_MAX: u16 = 1_232;
+/// Maximum size of a DNS response over UDP, whatever the client advertises. Larger datagrams are
+/// fragmented, and networks lose fragments.
+pub const DNS_DATAGRAM_BYTES_MAX: usize = 1_232;
+/// Maximum size of the records in one DNS response. Leaves room for the question and extensions in
+/// a 65,535-byte message.
+pub const DNS_RECORDS_BYTES_MAX: usize = 65_000;
+/// Maximum number of DNS queries per core and turn. Registrations and pushes wait meanwhile.
+pub const DNS_QUESTIONS_PER_TURN: usize = 64;
+/// Maximum number of names per core that are subscribed to because of DNS queries. The least
+/// recently queried name is evicted.
+pub const DNS_NAMES_MAX: usize = 4_096;
+/// Maximum number of new DNS names that a core subscribes to per second. Each costs a message to
+/// the service's home core.
+pub const DNS_NEW_NAMES_PER_SECOND: u32 = 1_000;
+/// How long a DNS name stays subscribed after its last query.
+pub const DNS_ASKED_MAX: Duration = Duration::from_secs(300);
+/// Maximum number of DNS queries per core that wait for the first list of their name.
+pub const DNS_WAITING_MAX: usize = 1_024;
+/// How long a DNS query waits for that list. Resolvers retry after 5 s.
+pub const DNS_WAIT_MAX: Duration = Duration::from_secs(2);
+/// Maximum number of DNS names without an exact service match that are searched for together. A
+/// search scans every service.
+pub const DNS_SOUGHT_MAX: usize = 64;
+/// Delay before searching again for a DNS name that matched no service.
+pub const DNS_SOUGHT_AGAIN: Duration = Duration::from_secs(5);
+/// Number of hash buckets for per-address DNS response rate limiting. Addresses rarely share a
+/// bucket.
+pub const DNS_RATES: usize = 4_096;
+/// Maximum number of DNS TCP connections per core.
+pub const DNS_STREAMS_MAX: usize = 256;
+/// Idle timeout of a DNS TCP connection.
+pub const DNS_STREAM_IDLE: Duration = Duration::from_secs(10);
+/// Maximum size of an HTTP request body: an operator's value or a list of addresses.
+pub const HTTP_BODY_BYTES_MAX: usize = 1 << 20;
+/// Maximum size of an HTTP request head, and the size of hyper's read buffer. Java clients put all
+/// their parameters in the query string.
+pub const HTTP_HEAD_BYTES_MAX: usize = 16 << 10;
+/// Maximum number of headers in an HTTP request.
+pub const HTTP_HEADERS_MAX: usize = 100;
+/// Maximum number of HTTP connections per port. A further connection evicts the one that has waited
+/// longest.
+pub const HTTP_CONNECTIONS_MAX: usize = 256;
+/// Maximum number of HTTP connections per port and address. A further connection evicts that
+/// address's longest-waiting one.
+pub const HTTP_CONNECTIONS_PER_ADDRESS_MAX: usize = 128;
+/// Maximum number of concurrent ordinary requests per HTTP port. The remaining connections are
+/// reserved for health, metrics and discovery.
+pub const HTTP_ORDINARY_MAX: usize = 192;
+/// Maximum number of concurrent ordinary requests per HTTP port and address.
+pub const HTTP_ORDINARY_PER_ADDRESS_MAX: usize = 96;
+/// Maximum number of HTTP connections being handed from one server of a node to the other. A
+/// further one is closed.
+pub const HTTP_MOVING_MAX: usize = 1_024;
+/// Time allowed to receive an HTTP request's head, and again its body, from the first byte.
+pub const HTTP_RECEIVE_MAX: Duration = Duration::from_secs(10);
+/// An HTTP connection is closed after this long without a request.
+pub const HTTP_IDLE_CLOSE: Duration = Duration::from_secs(60);
+/// Time allowed for a peer to read another [`HTTP_PROGRESS_BYTES_MIN`] of an HTTP response.
+pub const HTTP_WRITE_STALL_MAX: Duration = Duration::from_secs(30);
+/// Minimum bytes of an HTTP response that count as progress, so that reading a byte now and then
+/// does not hold a connection open.
+pub const HTTP_PROGRESS_BYTES_MIN: usize = 64 << 10;
+/// The kernel send buffer of an HTTP connection. Bounds the memory used for a peer that does not
+/// read.
+pub const HTTP_SEND_BUFFER_BYTES: usize = 128 << 10;
+/// Approximate chunk size of a streamed HTTP response, which is never held in memory as a whole.
+pub const HTTP_CHUNK_BYTES: usize = 32 << 10;
+/// Maximum size of a digest that one node sends to another. The node that received the HTTP request
+/// holds the digests of all nodes.
+pub const HTTP_DIGEST_BYTES_MAX: usize = 8 << 20;
+/// A row of an HTTP response that is larger than this is sent in pieces, and for only one response
+/// at a time.
+pub const HTTP_ROW_BYTES: usize = 1 << 20;
+/// Time allowed for a streamed HTTP response, including the client's reading time. A million
+/// publishers are 700 MB of JSON.
+pub const HTTP_ANSWER_MAX: Duration = Duration::from_secs(300);
+/// Maximum bytes of publishers buffered to order them by requested connection. The excess needs
+/// another scan.
+pub const HTTP_GROUPED_BYTES_MAX: usize = 8 << 20;
+/// Maximum number of ids sorted for one HTTP response. A node builds one such response at a time.
+pub const HTTP_SORTED_IDS_MAX: usize = 1 << 20;
+/// Maximum number of addresses in one HTTP request.
+pub const HTTP_ADDRESSES_MAX: usize = 1_000;
