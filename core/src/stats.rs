@@ -7,22 +7,22 @@ use serde::{Deserialize, Serialize};
 
 /// The description of one metric, for the Prometheus exposition.
 #[derive(Debug)]
-pub struct Family<R: 'static> {
+pub struct MetricFamily<R: 'static> {
     /// The name with its unit, without the product prefix. A counter's name ends in `_total`.
     pub name: &'static str,
     /// The help text.
     pub help: &'static str,
     /// The metric type.
-    pub kind: Kind,
+    pub kind: MetricKind,
     /// The label that distinguishes the samples, if there are several.
     pub label: Option<&'static str>,
     /// The samples.
-    pub samples: &'static [Sample<R>],
+    pub samples: &'static [MetricSample<R>],
 }
 
 /// The Prometheus type of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum MetricKind {
     /// Only increases while the process runs.
     Counter,
     /// Goes up and down.
@@ -33,7 +33,7 @@ pub enum Kind {
 
 /// One time series of a metric.
 #[derive(Debug)]
-pub struct Sample<R: 'static> {
+pub struct MetricSample<R: 'static> {
     /// The value of the family's label, or empty if the family has none.
     pub value: &'static str,
     /// Returns the sample's field.
@@ -70,21 +70,21 @@ macro_rules! stats {
 
         impl Stats {
             /// All counters and gauges.
-            pub const NUMBERS: &'static [Family<u64>] = &[ $( Family {
+            pub const NUMBERS: &'static [MetricFamily<u64>] = &[ $( MetricFamily {
                 name: $name,
                 help: $help,
-                kind: Kind::$kind,
+                kind: MetricKind::$kind,
                 label: stats!(@label $($label)?),
-                samples: &[ $( Sample { value: stats!(@value $($value)?), read: |stats| &stats.$field } ),* ],
+                samples: &[ $( MetricSample { value: stats!(@value $($value)?), read: |stats| &stats.$field } ),* ],
             } ),* ];
 
             /// All histograms.
-            pub const TIMES: &'static [Family<Histogram>] = &[ $( Family {
+            pub const TIMES: &'static [MetricFamily<Histogram>] = &[ $( MetricFamily {
                 name: $time_name,
                 help: $time_help,
-                kind: Kind::Histogram,
+                kind: MetricKind::Histogram,
                 label: Some($time_label),
-                samples: &[ $( Sample { value: $time_value, read: |stats| &stats.$time_field } ),* ],
+                samples: &[ $( MetricSample { value: $time_value, read: |stats| &stats.$time_field } ),* ],
             } ),* ];
 
             /// Adds another core's stats.
@@ -518,7 +518,7 @@ mod tests {
         for family in Stats::NUMBERS {
             assert_eq!(
                 family.name.ends_with("_total"),
-                family.kind == Kind::Counter,
+                family.kind == MetricKind::Counter,
                 "{}",
                 family.name
             );

@@ -147,7 +147,7 @@ pub enum ToSession {
         /// The service.
         #[serde(with = "brief")]
         data_info_id: DataInfoId,
-        /// The datum's version, or `NOTHING_KNOWN` for an unknown service.
+        /// The datum's version, or `UNKNOWN` for an unknown service.
         version: DatumVersion,
         /// All publishers of the service.
         publishers: Vec<Arc<Publisher>>,

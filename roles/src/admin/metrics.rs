@@ -12,7 +12,7 @@ mod reference;
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
 
-use rollcall_core::stats::{Family, Histogram, Kind, Sample, Stats};
+use rollcall_core::stats::{Histogram, MetricFamily, MetricKind, MetricSample, Stats};
 use rollcall_io::host;
 
 use super::Role;
@@ -45,7 +45,7 @@ pub(crate) fn exposition(
         cluster::tell(&mut text, member);
     }
     for family in Stats::NUMBERS {
-        let kind = if family.kind == Kind::Counter {
+        let kind = if family.kind == MetricKind::Counter {
             "counter"
         } else {
             "gauge"
@@ -137,7 +137,7 @@ fn about_the_node(text: &mut Exposition, facts: &Facts, push_stopped: bool, answ
     }
 }
 
-fn times(text: &mut Exposition, family: &Family<Histogram>, total: &Stats, cores: &[Stats]) {
+fn times(text: &mut Exposition, family: &MetricFamily<Histogram>, total: &Stats, cores: &[Stats]) {
     text.family(family.name, family.help, "histogram");
     for sample in family.samples {
         let labels = labels(None, family, sample);
@@ -168,7 +168,7 @@ fn times(text: &mut Exposition, family: &Family<Histogram>, total: &Stats, cores
     }
 }
 
-fn labels<R>(core: Option<usize>, family: &Family<R>, sample: &Sample<R>) -> String {
+fn labels<R>(core: Option<usize>, family: &MetricFamily<R>, sample: &MetricSample<R>) -> String {
     let core = core.map(|core| format!("core=\"{core}\""));
     let own = family
         .label

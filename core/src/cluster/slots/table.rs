@@ -134,7 +134,7 @@ pub struct Row {
 
 /// The live nodes and the assignment of every slot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "wire::Parts", into = "wire::Parts")]
+#[serde(try_from = "wire::WireTable", into = "wire::WireTable")]
 pub struct Table {
     pub(super) epoch: Epoch,
     /// Sorted by id.

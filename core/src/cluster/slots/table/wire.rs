@@ -10,7 +10,8 @@ use crate::model::names::NodeId;
 
 /// The serialized form of a slot table.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Parts {
+#[serde(rename = "Parts")]
+pub(super) struct WireTable {
     epoch: Epoch,
     nodes: Vec<Node>,
     sessions: Vec<SessionNode>,
@@ -32,7 +33,7 @@ struct PackedRow {
     keepers: Vec<(u16, Kept)>,
 }
 
-impl From<Table> for Parts {
+impl From<Table> for WireTable {
     fn from(table: Table) -> Self {
         let Table {
             epoch,
@@ -84,10 +85,10 @@ impl From<Table> for Parts {
     }
 }
 
-impl TryFrom<Parts> for Table {
+impl TryFrom<WireTable> for Table {
     type Error = InvalidSlotTable;
 
-    fn try_from(parts: Parts) -> Result<Self, InvalidSlotTable> {
+    fn try_from(parts: WireTable) -> Result<Self, InvalidSlotTable> {
         let named = &parts.named;
         let rows: Result<Vec<_>, _> = parts.rows.iter().map(|row| row.unpack(named)).collect();
         Self::checked(parts.epoch, parts.nodes, parts.sessions, rows?)
@@ -176,16 +177,16 @@ mod tests {
 
     #[test]
     fn what_is_no_table_is_refused() {
-        let parts = || Parts::from(table());
-        let without_a_row = Parts {
+        let parts = || WireTable::from(table());
+        let without_a_row = WireTable {
             rows: parts().rows[1..].to_vec(),
             ..parts()
         };
-        let with_a_double = Parts {
+        let with_a_double = WireTable {
             nodes: vec![node(1), node(2), node(1)],
             ..parts()
         };
-        let of_nobody = Parts {
+        let of_nobody = WireTable {
             named: parts().named[1..].to_vec(),
             ..parts()
         };
