@@ -22,7 +22,12 @@ const ANSWER_MAX: Duration = Duration::from_secs(2);
 const OWN_NETWORK: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 1);
 
 /// A question to a port, and a text that is in the answer when the server serves.
-type Look = (u16, &'static str, &'static str);
+#[derive(Clone, Copy)]
+struct Probe {
+    port: u16,
+    request: &'static str,
+    expected: &'static str,
+}
 
 /// The version that is installed; why there is none otherwise.
 pub(crate) fn installed(kind: Kind) -> io::Result<Result<String, String>> {
@@ -63,8 +68,8 @@ pub(crate) fn serving(
         speaks_tls: false,
     };
     let deadline = Instant::now() + START_MAX;
-    let looks = looks(kind, socket.port());
-    while !looks.iter().all(|look| answers(address, *look)) {
+    let probes = probes(kind, socket.port());
+    while !probes.iter().all(|probe| answers(address, *probe)) {
         interrupt::check()?;
         if let Some(status) = process.try_wait()? {
             return Err(io::Error::other(format!(
@@ -100,25 +105,34 @@ fn last_line(folder: &Path) -> String {
     last.unwrap_or("it said nothing").to_owned()
 }
 
-fn looks(kind: Kind, port: u16) -> Vec<Look> {
+fn probes(kind: Kind, port: u16) -> Vec<Probe> {
     const HEALTH: &str = "GET /health/check HTTP/1.0\r\n\r\n";
+    let probe = |port, request, expected| Probe {
+        port,
+        request,
+        expected,
+    };
     match kind {
-        Kind::Redis => vec![(port, "PING\r\n", "+PONG")],
-        Kind::Nats => vec![(port, "", "INFO ")],
+        Kind::Redis => vec![probe(port, "PING\r\n", "+PONG")],
+        Kind::Nats => vec![probe(port, "", "INFO ")],
         // The server's first words in HTTP/2 are its settings; they need no question, but the client's own.
-        Kind::Rnacos => vec![(
+        Kind::Rnacos => vec![probe(
             port,
             "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0",
             "\x04",
         )],
-        Kind::Zookeeper => vec![(port, "srvr", "Mode: standalone")],
-        Kind::Etcd => vec![(port, "GET /health HTTP/1.0\r\n\r\n", r#""health":"true""#)],
+        Kind::Zookeeper => vec![probe(port, "srvr", "Mode: standalone")],
+        Kind::Etcd => vec![probe(
+            port,
+            "GET /health HTTP/1.0\r\n\r\n",
+            r#""health":"true""#,
+        )],
         Kind::Sofaregistry => vec![
-            (9615, HEALTH, " 200 "),
-            (9622, HEALTH, " 200 "),
-            (9603, HEALTH, " 200 "),
+            probe(9615, HEALTH, " 200 "),
+            probe(9622, HEALTH, " 200 "),
+            probe(9603, HEALTH, " 200 "),
             // Its list of servers fills about a second later.
-            (
+            probe(
                 9603,
                 "GET /api/servers/query HTTP/1.0\r\n\r\n",
                 "10.99.0.1:9600",
@@ -128,22 +142,22 @@ fn looks(kind: Kind, port: u16) -> Vec<Look> {
     }
 }
 
-fn answers(address: Address, (port, question, wanted): Look) -> bool {
+fn answers(address: Address, probe: Probe) -> bool {
     let ask = || -> io::Result<bool> {
         if address.network_of.is_some_and(network::is_ours) {
             return Ok(false);
         }
         let _there = address.network_of.map(Visit::to).transpose()?;
-        let socket = SocketAddr::new(address.socket.ip(), port);
+        let socket = SocketAddr::new(address.socket.ip(), probe.port);
         let mut stream = TcpStream::connect_timeout(&socket, ANSWER_MAX)?;
         stream.set_read_timeout(Some(ANSWER_MAX))?;
-        stream.write_all(question.as_bytes())?;
+        stream.write_all(probe.request.as_bytes())?;
         let mut answer = Vec::new();
         let mut part = [0; 4096];
         loop {
             let len = stream.read(&mut part)?;
             answer.extend_from_slice(&part[..len]);
-            if String::from_utf8_lossy(&answer).contains(wanted) {
+            if String::from_utf8_lossy(&answer).contains(probe.expected) {
                 return Ok(true);
             }
             if len == 0 {

@@ -407,9 +407,10 @@ impl Speaks for Registrations {
 
     fn ask(&mut self, connection: usize, out: &mut Vec<u8>) {
         let at = &mut self.connections[connection];
-        match at.is_open {
-            true => at.ask(out),
-            false => at.waits = true,
+        if at.is_open {
+            at.ask(out);
+        } else {
+            at.waits = true;
         }
     }
 
@@ -503,9 +504,10 @@ impl Speaks for Beats {
         let Some(body) = bytes.get(head + 4..head + 4 + len) else {
             return Ok(None);
         };
-        match has(body, b"clientBeatInterval") {
-            true => Ok(Some((head + 4 + len, true))),
-            false => Err(invalid(String::from_utf8_lossy(body))),
+        if has(body, b"clientBeatInterval") {
+            Ok(Some((head + 4 + len, true)))
+        } else {
+            Err(invalid(String::from_utf8_lossy(body)))
         }
     }
 }

@@ -160,9 +160,10 @@ fn watch(
     long: Duration,
     askers: usize,
 ) -> io::Result<Watched> {
-    let pause = match options.console {
-        true => LOOK_EVERY,
-        false => Duration::ZERO,
+    let pause = if options.console {
+        LOOK_EVERY
+    } else {
+        Duration::ZERO
     };
     let meter = Meter::start(target);
     let is_over = AtomicBool::new(false);
@@ -174,7 +175,7 @@ fn watch(
             pushes
         });
         let askers: Vec<_> = (0..askers)
-            .map(|_| scope.spawn(|| ask(target, (&registered.questions, pause), is_over)))
+            .map(|_| scope.spawn(|| ask(target, &registered.questions, pause, is_over)))
             .collect();
         let scrapes = scope.spawn(|| scrape(target, is_over));
         let panicked = || io::Error::other("a thread of the load generator panicked");
@@ -202,7 +203,7 @@ fn watch(
 }
 
 /// Asks for everything, again and again.
-fn ask(target: &Target, (questions, pause): (&[Vec<u8>], Duration), is_over: &AtomicBool) -> Asked {
+fn ask(target: &Target, questions: &[Vec<u8>], pause: Duration, is_over: &AtomicBool) -> Asked {
     let mut asked = Asked::default();
     for question in questions.iter().cycle() {
         if is_over.load(Ordering::Relaxed) {

@@ -144,12 +144,11 @@ impl Stage {
                 };
                 micros.saturating_record(asked_at.elapsed().as_micros() as u64);
                 answered += 1;
-                match goes_on {
-                    true => {
-                        *asked_at = now;
-                        out.extend(question(number));
-                    }
-                    false => under_way -= 1,
+                if goes_on {
+                    *asked_at = now;
+                    out.extend(question(number));
+                } else {
+                    under_way -= 1;
                 }
             });
             let mut waiting = [PollFd::new(&self.socket, PollFlags::IN)];

@@ -52,7 +52,8 @@ fn measure(
     programs(common, options, seats, report)?;
     idle::of_subscribers(
         Target::start(Kind::ForWatchers, seats, common.cores)?,
-        (options.idle, options.rest_ms),
+        options.idle,
+        options.rest_ms,
         MEMORY,
         report,
     )

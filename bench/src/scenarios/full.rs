@@ -307,7 +307,8 @@ fn serve(
 }
 
 /// Adds a row for the rounds of both, and gives the median of their ratios.
-fn tell(what: &str, [loaded, empty]: [Vec<f64>; 2], report: &mut Report) -> f64 {
+fn tell(what: &str, rounds: [Vec<f64>; 2], report: &mut Report) -> f64 {
+    let [loaded, empty] = rounds;
     let ratios = loaded.iter().zip(&empty).map(|(one, other)| one / other);
     let by_empty = rounded(median(ratios));
     let [loaded, empty] = [loaded, empty].map(|rounds| rounded(median(rounds)));

@@ -95,7 +95,8 @@ pub(crate) fn run(
 /// Lets many subscribers of any protocol come that do nothing, and reads what memory the server took for them.
 pub(crate) fn of_subscribers(
     target: Target,
-    (count, rest_ms): (usize, u64),
+    count: usize,
+    rest_ms: u64,
     title: &str,
     report: &mut Report,
 ) -> io::Result<()> {

@@ -80,7 +80,8 @@ pub(crate) fn measure(
     rates(common, &kinds, BEATS, beats, options, seats, report)?;
     idle::of_subscribers(
         Target::start(Kind::ForNacos, seats, common.cores)?,
-        (options.idle, options.rest_ms),
+        options.idle,
+        options.rest_ms,
         MEMORY,
         report,
     )?;

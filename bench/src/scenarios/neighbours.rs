@@ -61,25 +61,38 @@ pub(crate) fn run(
         let mut stage = Stage::set_up(target, options.subscribers)?;
         progress.step();
         progress.begin("others alone");
-        let others = (stage.target.address, options.rate);
+        let (address, rate) = (stage.target.address, options.rate);
         let meter = Meter::start(&stage.target);
-        let quiet = watch(meter, others, loaded / QUIET_PART, QUIET, None)?;
+        let quiet = watch(meter, address, rate, loaded / QUIET_PART, QUIET, None)?;
         progress.step();
         progress.begin("others while it pushes");
         let meter = Meter::start(&stage.target);
         let mut push = || stage.deliver(options.payload).map(|_| options.subscribers);
-        let busy = watch(meter, others, loaded, BUSY, Some(&mut push))?;
+        let busy = watch(meter, address, rate, loaded, BUSY, Some(&mut push))?;
         progress.step();
-        let load = (options.subscribers, options.payload);
-        tell(&stage.target, load, "none", &quiet, report);
-        tell(&stage.target, load, LOADED, &busy, report);
+        let size = PushSize {
+            subscribers: options.subscribers,
+            bytes: options.payload,
+        };
+        tell(&stage.target, size, "none", &quiet, report);
+        tell(&stage.target, size, LOADED, &busy, report);
         if options.listed > 0 {
             progress.begin("others while it pushes a long list");
             let mut list = LongList::set_up(&stage.target, options.listed)?;
             let meter = Meter::start(&stage.target);
-            let beside = watch(meter, others, loaded, LISTED, Some(&mut || list.push()))?;
-            let load = (LISTENERS, options.listed * LISTED_TEXT);
-            tell(&stage.target, load, LONG, &beside, report);
+            let beside = watch(
+                meter,
+                address,
+                rate,
+                loaded,
+                LISTED,
+                Some(&mut || list.push()),
+            )?;
+            let size = PushSize {
+                subscribers: LISTENERS,
+                bytes: options.listed * LISTED_TEXT,
+            };
+            tell(&stage.target, size, LONG, &beside, report);
             list.crowd
                 .problem()
                 .into_iter()
@@ -108,7 +121,8 @@ type Push<'a> = &'a mut dyn FnMut() -> io::Result<usize>;
 /// Watches the others for so long, while changes follow each other if there are any.
 fn watch(
     meter: Meter,
-    (address, rate): (Address, u32),
+    address: Address,
+    rate: u32,
     long: Duration,
     kind: u16,
     mut push: Option<Push<'_>>,
@@ -166,12 +180,13 @@ impl LongList {
         self.clients.send(0, &frame)?;
         let pushes = self.crowd.pushes + LISTENERS;
         let all_have_it = |crowd: &Crowd| crowd.pushes >= pushes;
-        match self
+        if self
             .clients
             .poll_until(PATIENCE, &mut self.crowd, all_have_it)?
         {
-            true => Ok(LISTENERS),
-            false => Err(io::Error::other("a long list did not reach everybody")),
+            Ok(LISTENERS)
+        } else {
+            Err(io::Error::other("a long list did not reach everybody"))
         }
     }
 }
@@ -283,14 +298,16 @@ impl Hears for Waits {
     }
 }
 
-fn tell(
-    target: &Target,
-    (subscribers, bytes): (usize, usize),
-    load: &str,
-    seen: &Watched,
-    report: &mut Report,
-) {
+/// The size of the fan-out that runs in the background.
+#[derive(Clone, Copy)]
+struct PushSize {
+    subscribers: usize,
+    bytes: usize,
+}
+
+fn tell(target: &Target, size: PushSize, load: &str, seen: &Watched, report: &mut Report) {
     let name = target.name.as_str();
+    let PushSize { subscribers, bytes } = size;
     let Watched {
         waits,
         pushes,

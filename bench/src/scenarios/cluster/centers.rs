@@ -29,7 +29,8 @@ pub(super) fn run(seats: Seats, changes: usize, report: &mut Report) -> io::Resu
     let start = |(name, last)| start(name, last, folder.path(), seats);
     let [west, east] = CENTERS.map(start);
     let (west, east) = (west?, east?);
-    see(CENTERS[1].1, CENTERS[0])?;
+    let [(west_name, west_octet), (_, east_octet)] = CENTERS;
+    see(east_octet, west_name, west_octet)?;
     let services = data_ids("Center", SERVICES);
     let mut scene = Scene::open(
         services.clone(),
@@ -77,7 +78,7 @@ fn start(name: &str, last: u8, folder: &Path, seats: Seats) -> io::Result<Target
 }
 
 /// Has the center at this address see another one.
-fn see(from: u8, (name, last): (&str, u8)) -> io::Result<()> {
+fn see(from: u8, name: &str, last: u8) -> io::Result<()> {
     let (door, other) = (format!("{}:9615", loopback(from)), loopback(last));
     let mut command = Command::new(target::binary()?);
     command.args(["center", "add", name, &other.to_string(), "--http", &door]);

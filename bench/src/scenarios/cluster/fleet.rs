@@ -145,9 +145,10 @@ impl Fleet {
     pub(super) fn lose(&mut self, count: usize) -> io::Result<()> {
         let crew = &mut self.crew;
         let have_lost = |crew: &Crew| crew.lost.len() >= count;
-        match self.clients.poll_until(PATIENCE, crew, have_lost)? {
-            true => Ok(()),
-            false => Err(io::Error::other("connections outlive their node")),
+        if self.clients.poll_until(PATIENCE, crew, have_lost)? {
+            Ok(())
+        } else {
+            Err(io::Error::other("connections outlive their node"))
         }
     }
 

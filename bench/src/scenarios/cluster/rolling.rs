@@ -38,7 +38,7 @@ pub(super) fn run(
     let (mut fleet, mut known) = gather(nodes, clients)?;
     let mut events = Vec::new();
     for number in 0..nodes.count() {
-        restart(nodes, number, (&mut fleet, &mut known), &mut events)?;
+        restart(nodes, number, &mut fleet, &mut known, &mut events)?;
     }
     let restarted = Instant::now();
     fleet.roam(&mut known, |known| {
@@ -76,7 +76,7 @@ pub(super) fn upgrade(seats: Seats, clients: usize, report: &mut Report) -> io::
         nodes.kind = kind;
         let started = Instant::now();
         for number in 0..nodes.count() {
-            restart(&mut nodes, number, (&mut fleet, &mut known), &mut events)?;
+            restart(&mut nodes, number, &mut fleet, &mut known, &mut events)?;
         }
         let faults = fleet.take_faults();
         report.row(
@@ -114,7 +114,8 @@ pub(super) fn live_on(nodes: &Nodes, fleet: &mut Fleet, time: Duration) -> io::R
 fn restart(
     nodes: &mut Nodes,
     number: usize,
-    (fleet, known): (&mut Fleet, &mut Known),
+    fleet: &mut Fleet,
+    known: &mut Known,
     events: &mut Vec<(Instant, String)>,
 ) -> io::Result<()> {
     let mut note = |what: &str| events.push((Instant::now(), format!("node{} {what}", number + 1)));

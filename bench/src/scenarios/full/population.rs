@@ -211,9 +211,10 @@ fn write(listens: bool, socket: usize, services: &[usize], out: &mut Vec<u8>) ->
             register_id: wire::register_id(listens.into(), number),
             version: 1,
         };
-        match listens {
-            true => registration.subscribe(request_id, out),
-            false => registration.publish(request_id, &boxes, out),
+        if listens {
+            registration.subscribe(request_id, out);
+        } else {
+            registration.publish(request_id, &boxes, out);
         }
     }
     services.len()
