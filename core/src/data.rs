@@ -10,6 +10,7 @@ pub mod datum;
 mod datums;
 pub mod journal;
 mod lately;
+mod previous_processes;
 mod questions;
 mod replication;
 mod retention;

@@ -13,7 +13,7 @@ use crate::model::version::DatumVersion;
 
 use super::Effect;
 use super::claims::{Claim, Claims};
-use super::retention::previous_processes::FormerLives;
+use super::previous_processes::FormerLives;
 use super::room::Room;
 
 /// The truth about one service.

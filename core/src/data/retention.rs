@@ -4,6 +4,5 @@
 pub(super) mod awaiting;
 pub(super) mod emptied;
 pub(super) mod graces;
-pub(super) mod previous_processes;
 pub(super) mod protection;
 pub(super) mod returning;

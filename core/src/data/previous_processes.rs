@@ -12,10 +12,10 @@ type Key = (IpAddr, Name, u32);
 
 /// The awaited publishers of one datum.
 #[derive(Debug)]
-pub(in crate::data) struct FormerLives(BTreeMap<Key, Vec<RegisterId>>);
+pub(super) struct FormerLives(BTreeMap<Key, Vec<RegisterId>>);
 
 impl FormerLives {
-    pub(in crate::data) fn of<'a>(awaited: impl Iterator<Item = &'a Arc<Publisher>>) -> Self {
+    pub(super) fn of<'a>(awaited: impl Iterator<Item = &'a Arc<Publisher>>) -> Self {
         let mut lives = BTreeMap::<_, Vec<_>>::new();
         for publisher in awaited {
             let ids = lives.entry(key(publisher)).or_default();
@@ -25,7 +25,7 @@ impl FormerLives {
     }
 
     /// One that publishes the same from the same address and is still awaited.
-    pub(in crate::data) fn find<'a>(
+    pub(super) fn find<'a>(
         &mut self,
         publisher: &Publisher,
         find: impl Fn(&RegisterId) -> Option<&'a Arc<Publisher>>,
