@@ -1,34 +1,43 @@
-//! The owner of a shard: the one place where a datum changes and gets its next version.
+//! The data state machine: one shard of the services. It is the only place where a datum changes
+//! and gets its next version.
 //!
-//! What arrives in one turn is merged: each changed datum costs one notice per interested session, however many publishers
-//! moved. A removal leaves a tombstone, so that an older registration that comes late cannot revive what is gone.
+//! The changes of one event loop turn are merged: a changed datum costs one notice per interested
+//! session, however many publishers changed. A removal leaves a tombstone, so that a delayed older
+//! registration cannot revive the publisher.
 //!
-//! Notices and answers tell only what the journal has written; while a write is under way, changes gather for the next.
+//! Notices and snapshots reveal only what the journal has written. While a write is in flight,
+//! changes accumulate for the next one.
+//!
+//! [`Data`] checks for cluster mode once per event or timeout, and lends its state to a handler:
+//! `ShardWriter` on a single node, `Replicator` in a cluster. `Replicator` in turn uses
+//! `ShardWriter` for every change that this node makes as the owner.
 
 mod claims;
 pub mod datum;
 mod datums;
+mod event;
+mod interests;
 pub mod journal;
 mod lately;
+mod outbox;
 mod previous_processes;
 mod questions;
 mod replication;
+mod report;
 mod retention;
 mod room;
+mod topology;
 
-use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::cluster::exchange::{Denial, Removal, ToData, ToSession, Token};
+use crate::cluster::exchange::{Denial, Removal, ToData, ToSession};
 use crate::cluster::peer_message::Parcel;
-use crate::cluster::resync::Declare;
-use crate::cluster::slots::{Slot, Table};
-use crate::limits;
+use crate::cluster::slots::Table;
 use crate::machine::{Instant, Machine, Now};
 use crate::model::clients::Clients;
 use crate::model::memory::Stock;
-use crate::model::names::{DataInfoId, Member, NodeId, RegisterId};
+use crate::model::names::{DataInfoId, Incarnation, Member, NodeId, RegisterId};
 use crate::model::publisher::{Order, Publisher};
 use crate::model::tombstones::Tombstones;
 use crate::model::version::{DatumVersion, VersionClock};
@@ -38,519 +47,291 @@ use crate::support::tables::Seed;
 
 use datum::{Datum, Shift};
 use datums::DatumStore;
-use journal::{Failure, Journal, Lane, Operation};
+pub use event::Event;
+use interests::InterestHandler;
+use journal::replay::ReplayedService;
+use journal::{Journal, Lane, Operation};
 use lately::Lately;
-use replication::cluster::Cluster;
-pub use replication::cluster::{OwnerReport, Place};
-use replication::ownership::Said;
-use retention::awaiting::Awaiting;
+use outbox::{Outbox, PendingInterest};
+use replication::Replicator;
+pub use replication::cluster::Place;
+use replication::cluster::ShardCluster;
+pub use report::{OwnerReport, Report};
+use retention::Retention;
 use retention::emptied::Emptied;
+use retention::protection::{self, ListProtection};
+use retention::returning::{self, RestartHandler};
 use room::Room;
+use topology::{Standalone, Topology};
 
-/// What can happen to an owner shard.
-#[derive(Debug)]
-pub enum Event {
-    /// A session core says something.
-    FromSession {
-        /// Which one; answers and notices go there.
-        session: Member,
-        /// What it says.
-        message: ToData,
-    },
-    /// A session core of this node says all it has to say about a slot.
-    Declared {
-        /// Which one.
-        session: Member,
-        /// Of which slot.
-        slot: Slot,
-        /// All of it.
-        declare: Box<Declare>,
-    },
-    /// Another node says something about a slot of this core.
-    FromNode {
-        /// Which one.
-        node: NodeId,
-        /// What it says.
-        parcel: Box<Parcel>,
-    },
-    /// A newer table is known. A core's owner shard hears of it before its session.
-    Table(Arc<Table>),
-    /// What was under way between this node and another may be lost.
-    Linked(NodeId),
-    /// The disk has ended what it was asked to do last in this lane.
-    Disk {
-        /// Which lane.
-        lane: Lane,
-        /// Why it was not done, in words.
-        result: Result<(), Failure>,
-        /// The buffer that was written.
-        buffer: Vec<u8>,
-    },
-    /// These clients are not awaited any more.
-    Expel(Clients),
-    /// Whether operators want publishers to stay whose sessions are gone, or whose clients did not come back.
-    HoldGraces(bool),
-    /// What is told with a list has changed: it goes out again, under a new version.
-    Renew(DataInfoId),
-    /// The node ends in order: nothing follows.
-    Seal,
-}
-
-/// What an owner shard may do.
+/// An output of a data shard.
 #[derive(Debug)]
 pub enum Effect {
-    /// Say something to a session core.
+    /// Send a message to a session core.
     ToSession {
-        /// To which.
+        /// The receiving session core.
         session: Member,
-        /// What.
+        /// The message.
         message: ToSession,
     },
-    /// Say something to another node.
+    /// Send a message to another node.
     ToNode {
-        /// To which.
+        /// The receiving node.
         node: NodeId,
-        /// What.
+        /// The message.
         parcel: Box<Parcel>,
     },
-    /// Tell meta how far an ownership is.
+    /// Report the progress of a slot owner to meta.
     ToMeta(OwnerReport),
-    /// Have the disk do something; its end is an event.
+    /// Start a disk operation. Its completion arrives as [`Event::Disk`].
     Disk {
-        /// In which lane; the last operation there has ended.
+        /// The disk queue. Its previous operation has completed.
         lane: Lane,
-        /// What.
+        /// The operation.
         operation: Operation,
     },
-    /// Tell the operator.
+    /// Inform the operator.
     Report(Report),
 }
 
-/// What an operator would act on, or be glad to hear.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Report {
-    /// Pushes no longer wait for the disk; says why.
-    JournalDegraded(String),
-    /// All is on the disk again.
-    JournalRecovered,
-    /// Most publishers from before the restart have not come back: they are awaited for longer.
-    ReturnExtended {
-        /// How many are missing.
-        missing: usize,
-        /// Of how many.
-        awaited: usize,
-    },
-    /// Nobody from before the restart is awaited any more.
-    ReturnOver {
-        /// How many did not come back in time.
-        removed: usize,
-        /// Of how many.
-        awaited: usize,
-    },
-}
-
-/// The datums of one shard.
+/// The state machine of one data shard.
 #[derive(Debug)]
 pub struct Data {
+    state: ShardState,
+    /// `None` on a single node.
+    cluster: Option<Box<ShardCluster>>,
+}
+
+/// The state that a shard has both on a single node and in a cluster.
+#[derive(Debug)]
+struct ShardState {
     datums: DatumStore,
     versions: VersionClock,
-    lately: Lately,
-    /// Changed since the last notice, each once, in the order of their first change.
-    changed: VecDeque<DataInfoId>,
-    /// What waits at the journal's gate: it may be said once the write that is under way is done.
-    gated: Vec<Effect>,
-    /// Who asked for a datum whose last change is not written.
-    asking: Vec<(Member, DataInfoId, DatumVersion)>,
+    recent_changes: Lately,
+    outbox: Outbox,
     tombstones: Tombstones,
-    /// Datums without publishers.
-    emptied: Emptied,
-    /// How long publishers are held whose connections ended, where a list would lose most of its own; zero is not at all.
-    protect: Duration,
-    /// Datums with publishers that are held, by when these go.
-    holds: BTreeSet<(Instant, DataInfoId)>,
+    empty_datums: Emptied,
+    protection: ListProtection,
+    retention: Retention,
+    /// The number and size of the listed publishers.
     stored: Stock,
-    room: Room,
-    awaiting: Option<Awaiting>,
-    /// Publishers that are shown and await their client.
-    awaited: usize,
-    /// How long they do.
-    return_grace: Duration,
-    removed_awaiting: usize,
-    /// Operators want nobody to go because a grace is over.
-    graces_are_held: bool,
-    /// Up to this version something may have been shown that is lost.
-    unsure: DatumVersion,
-    /// Where the walk is that gives such lists versions of their own.
-    renewing: Option<usize>,
+    capacity: Room,
     journal: Journal,
-    /// Nothing while the node is alone.
-    cluster: Option<Box<Cluster>>,
     stats: Stats,
 }
 
-impl Effect {
-    /// Whether it tells a session of a service in this slot.
-    fn is_about(&self, slot: Slot, table: &Table) -> bool {
-        match self {
-            Self::ToSession { message, .. } => message
-                .data_info_id()
-                .is_some_and(|id| table.slot_of(id) == slot),
-            _ => false,
+impl Data {
+    /// Creates an empty shard that issues only versions above `floor`.
+    pub fn new(seed: Seed, floor: DatumVersion, journal: Journal) -> Self {
+        let state = ShardState {
+            datums: DatumStore::new(seed),
+            versions: VersionClock::new(floor, 0),
+            recent_changes: Lately::default(),
+            outbox: Outbox::default(),
+            tombstones: Tombstones::new(seed),
+            empty_datums: Emptied::default(),
+            protection: ListProtection::default(),
+            retention: Retention::default(),
+            stored: Stock::default(),
+            capacity: Room::default(),
+            journal,
+            stats: Stats::default(),
+        };
+        let cluster = None;
+        Self { state, cluster }
+    }
+
+    /// Sets the size limit of a pushed list, and the node's memory budget for registrations.
+    #[must_use]
+    pub fn within(mut self, list_bytes_max: usize, memory: Arc<Budget>) -> Self {
+        self.state.capacity = Room::new(list_bytes_max, memory);
+        self
+    }
+
+    /// Sets how long removals are delayed when closed connections would remove more than half of
+    /// a list. Zero turns the protection off.
+    #[must_use]
+    pub fn protecting(mut self, interval: Duration) -> Self {
+        self.state.protection.set_interval(interval);
+        self
+    }
+
+    /// Sets whether grace periods are paused. While they are, none of them removes a publisher.
+    #[must_use]
+    pub fn holding_graces(mut self, is_paused: bool) -> Self {
+        self.state.retention.set_paused(is_paused);
+        self
+    }
+
+    /// Loads the services replayed from the journal. Their publishers await their clients for
+    /// `grace`, counted from [`serve`](Self::serve).
+    ///
+    /// After a power loss the journal may be incomplete. Each list is then withheld until all its
+    /// publishers are back, for a limited time.
+    pub fn recover(&mut self, now: Instant, grace: Duration, replayed: Vec<ReplayedService>) {
+        returning::restore(&mut self.state, now, grace, replayed);
+    }
+
+    /// Starts the restart grace period: clients can reach the shard. This is separate from
+    /// recovery because cores get ready one after another, and some disks are slow.
+    pub fn serve(&mut self, now: Instant) {
+        self.state.retention.start_restart_grace(now);
+    }
+
+    /// Switches to cluster mode, and takes the roles that `table` assigns to this shard.
+    pub fn join(&mut self, now: Now, identity: Place, table: Arc<Table>, out: &mut Vec<Effect>) {
+        self.state.datums.divide(table.count());
+        self.state.retention.enter_cluster();
+        let cluster = Box::new(ShardCluster::new(identity, table));
+        Replicator::new(&mut self.state, self.cluster.insert(cluster)).apply_table(now, None, out);
+    }
+
+    /// Takes a new incarnation after this running node was declared dead. The next table removes
+    /// the slots of the old one.
+    pub fn live_anew(&mut self, incarnation: Incarnation) {
+        if let Some(cluster) = &mut self.cluster {
+            cluster.set_incarnation(incarnation);
         }
+    }
+
+    /// Whether this shard owns the service and may serve its list.
+    pub fn is_complete(&self, data_info_id: &DataInfoId) -> bool {
+        let cluster = self.cluster.as_ref();
+        cluster.is_none_or(|cluster| cluster.is_complete(data_info_id))
+    }
+
+    /// The shard's journal.
+    pub fn journal(&self) -> &Journal {
+        &self.state.journal
+    }
+
+    /// The datum of a service.
+    pub fn datum(&self, data_info_id: &DataInfoId) -> Option<&Datum> {
+        self.state.datums.get(data_info_id)
+    }
+
+    /// Why this shard is degraded, for health checks.
+    pub fn trouble(&self) -> Option<String> {
+        let missing = self.state.retention.degraded_reason();
+        self.state.journal.trouble().or(missing)
+    }
+
+    /// The number of publishers from before the restart that await their client.
+    pub fn awaiting(&self) -> usize {
+        self.state.retention.awaited_count()
+    }
+
+    /// The number of publishers from before the restart that await one of `clients`.
+    pub fn awaits(&self, clients: &Clients) -> u64 {
+        let awaited = match self.cluster.as_deref() {
+            Some(cluster) => returning::find_awaited(&self.state, cluster, clients),
+            None => returning::find_awaited(&self.state, &Standalone, clients),
+        };
+        awaited.iter().map(|(_, ids)| ids.len() as u64).sum()
     }
 }
 
-impl Data {
-    /// An empty shard that gives no version at or below `floor`.
-    pub fn new(seed: Seed, floor: DatumVersion, journal: Journal) -> Self {
-        Self {
-            datums: DatumStore::new(seed),
-            versions: VersionClock::new(floor, 0),
-            lately: Lately::default(),
-            changed: VecDeque::new(),
-            gated: Vec::new(),
-            asking: Vec::new(),
-            tombstones: Tombstones::new(seed),
-            emptied: Emptied::default(),
-            protect: Duration::ZERO,
-            holds: BTreeSet::new(),
-            stored: Stock::default(),
-            room: Room::default(),
-            awaiting: None,
-            awaited: 0,
-            return_grace: limits::RETURN_GRACE,
-            removed_awaiting: 0,
-            graces_are_held: false,
-            unsure: DatumVersion::new(0),
-            renewing: None,
-            journal,
-            cluster: None,
-            stats: Stats::default(),
+impl Machine for Data {
+    type Event = Event;
+    type Effect = Effect;
+
+    fn handle(&mut self, now: Now, event: Event, out: &mut Vec<Effect>) {
+        let state = &mut self.state;
+        match &mut self.cluster {
+            Some(cluster) => Replicator::new(state, cluster).on_event(now, event, out),
+            None => ShardWriter::new(state, &mut Standalone).on_event(now, event, out),
         }
     }
 
-    /// The same shard, whose lists may come to so many bytes in a push, on a node with so much memory for what clients register.
-    #[must_use]
-    pub fn within(self, list_bytes_max: usize, memory: Arc<Budget>) -> Self {
-        Self {
-            room: Room::new(list_bytes_max, memory),
-            ..self
-        }
-    }
-
-    /// How its journal does.
-    pub fn journal(&self) -> &Journal {
-        &self.journal
-    }
-
-    /// One datum.
-    pub fn datum(&self, data_info_id: &DataInfoId) -> Option<&Datum> {
-        self.datums.get(data_info_id)
-    }
-
-    /// A session declares what an owner has taken before: there is room for it.
-    fn on_put(&mut self, now: Now, data_info_id: DataInfoId, publisher: Arc<Publisher>) {
-        self.put(now, data_info_id, publisher, false);
-    }
-
-    /// Gives why it is not shown, if it is not.
-    fn put(
-        &mut self,
-        now: Now,
-        data_info_id: DataInfoId,
-        publisher: Arc<Publisher>,
-        needs_room: bool,
-    ) -> Option<Denial> {
-        self.touch(&data_info_id, Some(&publisher.register_id));
-        let tombstone = self.tombstones.find(&data_info_id, &publisher.register_id);
-        let datum = self.datums.get_or_insert(&data_info_id);
-        if needs_room && let Err(bound) = datum.check_room(&publisher, &self.room) {
-            self.rest(now.monotonic, &data_info_id);
-            return Some(Denial::NoRoom(bound));
-        }
-        let (shift, refused) = datum.put(Arc::clone(&publisher), tombstone);
-        let former_life = match shift {
-            Shift::Shown { was: None, .. } if datum.awaiting > 0 => {
-                datum.take_former_life(&publisher)
-            }
-            _ => Shift::Unseen,
-        };
-        self.stats.registrations_stale += u64::from(matches!(shift, Shift::Unseen));
-        self.on_shift(now, &data_info_id, shift);
-        self.on_shift(now, &data_info_id, former_life);
-        refused.map(Denial::Removed)
-    }
-
-    /// Takes the successor out of a removal for which there is no room, and gives why.
-    fn drop_too_much(
-        &mut self,
-        data_info_id: &DataInfoId,
-        removal: &mut Removal,
-    ) -> Option<Denial> {
-        let successor = removal.successor.as_ref()?;
-        let datum = self.datums.get_mut(data_info_id)?;
-        let bound = datum.check_room(successor, &self.room).err()?;
-        removal.successor = None;
-        Some(Denial::NoRoom(bound))
-    }
-
-    /// Gives the removal that forbids to show the successor, if one does.
-    fn on_remove(
-        &mut self,
-        now: Now,
-        data_info_id: DataInfoId,
-        register_id: RegisterId,
-        removal: &Removal,
-    ) -> Option<Order> {
-        self.touch(&data_info_id, Some(&register_id));
-        let (at, order) = (now.monotonic, removal.order);
-        let tombstone = self.tombstones.bury(at, &data_info_id, &register_id, order);
-        let is_held = self.must_hold(now.monotonic, &data_info_id, &register_id, removal);
-        let datum = self.datums.get_mut(&data_info_id)?;
-        let (shift, refused) = datum.remove(&register_id, removal, tombstone, is_held);
-        let is_unseen = matches!(shift, Shift::Unseen);
-        self.on_shift(now, &data_info_id, shift);
-        if is_unseen && !is_held {
-            self.rest(now.monotonic, &data_info_id);
-        }
-        refused
-    }
-
-    /// What is shown may have changed: counts it, writes it down, and has it told.
-    fn on_shift(&mut self, now: Now, data_info_id: &DataInfoId, shift: Shift) {
-        let was = match shift {
-            Shift::Unseen => return,
-            Shift::HolderMoved { was, is } => {
-                self.count_if_awaited(data_info_id, &is);
-                self.touch(data_info_id, Some(&is.register_id));
-                self.journal.put_unseen(data_info_id, &is, Some(&was));
-                Some(was)
-            }
-            Shift::Shown { was, is } => {
-                self.count_if_awaited(data_info_id, &is);
-                self.stored.replace(was.as_deref(), Some(&is));
-                if was.is_none() {
-                    self.keep(data_info_id);
-                }
-                let version = self.mark_changed(now, data_info_id);
-                self.touch(data_info_id, Some(&is.register_id));
-                self.journal.put(data_info_id, &is, was.as_deref(), version);
-                was
-            }
-            Shift::Gone { was } => {
-                self.stored.replace(Some(&was), None);
-                let version = self.mark_changed(now, data_info_id);
-                self.touch(data_info_id, Some(&was.register_id));
-                self.journal.removed(data_info_id, &was, version);
-                self.forget_later(now.monotonic, data_info_id);
-                Some(was)
-            }
-        };
-        if let Some(was) = was.filter(|was| was.awaits_client()) {
-            self.room.settle(was.weight());
-            self.on_returned(now, data_info_id);
-        }
-    }
-
-    /// Lets a datum go that was kept for claims which were never shown.
-    fn rest(&mut self, now: Instant, data_info_id: &DataInfoId) {
-        let Some(datum) = self.datums.get(data_info_id) else {
-            return;
-        };
-        if datum.was_never_published() && datum.is_unused() {
-            self.datums.remove(data_info_id);
-        } else if datum.kept_until.is_none() {
-            self.forget_later(now, data_info_id);
-        }
-    }
-
-    /// If the datum is empty: its version is remembered for a while from here on.
-    fn forget_later(&mut self, now: Instant, data_info_id: &DataInfoId) {
-        self.keep(data_info_id);
-        let Some(datum) = self.datums.get_mut(data_info_id) else {
-            return;
-        };
-        if datum.publishers().is_empty() && !datum.was_never_published() {
-            let until = now + limits::EMPTY_DATUM_KEPT;
-            datum.kept_until = Some(until);
-            self.emptied.insert(until, data_info_id);
-        }
-    }
-
-    fn keep(&mut self, data_info_id: &DataInfoId) {
-        let datum = self.datums.get_mut(data_info_id);
-        if let Some(until) = datum.and_then(|datum| datum.kept_until.take()) {
-            self.emptied.remove(until, data_info_id);
-        }
-    }
-
-    /// A version for the datum, above all that this shard has given or heard of.
-    fn next_version(&mut self, now: Now, data_info_id: &DataInfoId) -> DatumVersion {
-        let renew_at = self.journal.renew_at();
-        let version = match self.counter_of(data_info_id) {
-            Some(counter) => self.versions.next_of(counter, now, renew_at),
-            None => self.versions.next(now, renew_at),
-        };
-        if self.versions.is_at(now, renew_at) {
-            self.journal.reserve(self.versions.reserve(now));
-        }
-        version
-    }
-
-    /// Gives the datum its next version, and has it told.
-    fn mark_changed(&mut self, now: Now, data_info_id: &DataInfoId) -> DatumVersion {
-        let version = self.version_while_declaring(data_info_id);
-        let version = version.unwrap_or_else(|| self.next_version(now, data_info_id));
-        self.advance(now, data_info_id, version);
-        version
-    }
-
-    fn advance(&mut self, now: Now, data_info_id: &DataInfoId, version: DatumVersion) {
-        self.stats.datum_versions += 1;
-        let found = self.datums.find_mut(data_info_id);
-        let (place, datum) = found.expect("the caller has just changed it");
-        self.lately.note(now.monotonic, place, data_info_id);
-        if datum.advance(version) {
-            // Bounded by the datums: each is in it once until it was told.
-            self.changed.push_back(data_info_id.clone());
-        }
-    }
-
-    /// The same list under a new version.
-    fn renew(&mut self, now: Now, data_info_id: &DataInfoId) {
-        let version = self.next_version(now, data_info_id);
-        self.advance(now, data_info_id, version);
-        self.touch(data_info_id, None);
-        self.journal.renewed(data_info_id, version);
-        self.forget_later(now.monotonic, data_info_id);
-    }
-
-    fn on_interest(
-        &mut self,
-        now: Now,
-        session: Member,
-        data_info_id: DataInfoId,
-        have: DatumVersion,
-        out: &mut Vec<Effect>,
-    ) {
-        if have > self.versions.highest() {
-            // The session saw a former life of this shard: what is given from here on must be above it.
-            self.versions.raise(have);
-        }
-        if self.is_asked_early(session, &data_info_id, have) {
-            return;
-        }
-        let datum = self.datums.get_or_insert(&data_info_id);
-        if let Some(awaiting) = &mut self.awaiting
-            && awaiting.withholds(datum)
+    fn next_timeout(&self) -> Option<Instant> {
+        let state = &self.state;
+        if state.outbox.has_pending() && state.journal.is_gate_open()
+            || state.retention.can_renew(&state.datums, &state.journal)
         {
-            awaiting.withhold_answer(session, data_info_id, have);
-            return;
+            return Some(Instant::default());
         }
-        if have > datum.version() && (!datum.was_never_published() || self.cluster.is_some()) {
-            // Somebody was shown a higher version: the same list again, above it. A lone node that knows of none may have lost it.
-            self.renew(now, &data_info_id);
-        }
-        self.renew_if_unsure(now, &data_info_id);
-        let datum = self.datums.get(&data_info_id);
-        if datum.is_some_and(|datum| self.journal.lets_through(datum.version())) {
-            let answer = self.answer_interest(session, data_info_id, have);
-            answer.into_iter().for_each(|it| self.route(it, out));
-        } else {
-            self.asking.push((session, data_info_id, have));
-        }
+        let cluster = self.cluster.as_ref();
+        let timeouts = [
+            cluster.and_then(|cluster| cluster.next_timeout(&state.retention)),
+            state.empty_datums.next_timeout(),
+            state.retention.restart_timeout(),
+            state.protection.next_timeout(),
+            state.journal.next_timeout(),
+            state.tombstones.next_timeout(),
+        ];
+        timeouts.into_iter().flatten().min()
     }
 
-    fn answer_interest(
-        &mut self,
-        session: Member,
-        data_info_id: DataInfoId,
-        have: DatumVersion,
-    ) -> Option<Effect> {
-        let datum = self.datums.get_mut(&data_info_id)?;
-        datum.add_interest(session);
-        let message = datum.answer_interest(data_info_id, have);
-        Some(Effect::ToSession { session, message })
+    fn handle_timeout(&mut self, now: Now, out: &mut Vec<Effect>) {
+        let state = &mut self.state;
+        match &mut self.cluster {
+            Some(cluster) => Replicator::new(state, cluster).on_timeout(now, out),
+            None => ShardWriter::new(state, &mut Standalone).on_timeout(now, out),
+        }
+        let now = now.monotonic;
+        state.empty_datums.forget_due(now, &mut state.datums);
+        state.tombstones.expire(now);
+    }
+}
+
+/// The write path of an owner: changes a datum, issues its version, appends to the journal and
+/// notifies sessions. It is compiled once per topology, so a single node runs no cluster checks.
+struct ShardWriter<'a, T> {
+    state: &'a mut ShardState,
+    topology: &'a mut T,
+}
+
+impl<'a, T: Topology> ShardWriter<'a, T> {
+    fn new(state: &'a mut ShardState, topology: &'a mut T) -> Self {
+        Self { state, topology }
     }
 
-    fn on_no_interest(&mut self, now: Instant, session: Member, data_info_id: &DataInfoId) {
-        self.asking
-            .retain(|(asks, of, _)| (*asks, of) != (session, data_info_id));
-        if let Some(awaiting) = &mut self.awaiting {
-            awaiting.no_answer(session, data_info_id);
-        }
-        self.is_asked_no_more(session, data_info_id);
-        let Some(datum) = self.datums.get_mut(data_info_id) else {
-            return;
-        };
-        datum.remove_interest(session);
-        if !datum.has_interest() {
-            self.rest(now, data_info_id);
-        }
+    fn reborrow(&mut self) -> ShardWriter<'_, T> {
+        ShardWriter::new(self.state, self.topology)
     }
 
-    /// Says what changed, as soon as that is written; what changes meanwhile is said later.
-    fn tell(&mut self, now: Now, out: &mut Vec<Effect>) {
-        self.stream(now, out);
-        if self.journal.is_gate_open() {
-            self.say_gated(out);
-            let mut gated = std::mem::take(&mut self.gated);
-            for (session, data_info_id, have) in std::mem::take(&mut self.asking) {
-                gated.extend(self.answer_interest(session, data_info_id, have));
+    fn interests(&mut self) -> InterestHandler<'_, T> {
+        InterestHandler::new(self.reborrow())
+    }
+
+    fn restart(&mut self) -> RestartHandler<'_, T> {
+        RestartHandler::new(self.reborrow())
+    }
+
+    #[inline]
+    fn on_event(&mut self, now: Now, event: Event, out: &mut Vec<Effect>) {
+        match event {
+            Event::FromSession { session, message } => self.on_request(now, session, message, out),
+            Event::Disk {
+                lane,
+                result,
+                buffer,
+            } => {
+                self.state.journal.on_done(now, lane, result, buffer, out);
+                self.release_written(out);
             }
-            self.notify(&mut gated);
-            self.gated = gated;
-        }
-        let is_waited_for = !self.gated.is_empty();
-        let (datums, versions) = (&self.datums, &self.versions);
-        self.journal.work(now, datums, versions, is_waited_for, out);
-        self.release(out);
-    }
-
-    /// Says what waited for a write that is done, or is not waited for any more.
-    fn release(&mut self, out: &mut Vec<Effect>) {
-        if self.journal.is_gate_open() {
-            self.say_gated(out);
-        }
-        out.extend(self.journal.take_reports().map(Effect::Report));
-    }
-
-    fn say_gated(&mut self, out: &mut Vec<Effect>) {
-        if self.cluster.is_none() {
-            return out.append(&mut self.gated);
-        }
-        for effect in std::mem::take(&mut self.gated) {
-            self.route(effect, out);
-        }
-    }
-
-    /// What tells of a service in a slot is said once its copies are as new.
-    fn route(&mut self, effect: Effect, out: &mut Vec<Effect>) {
-        match effect {
-            Effect::ToSession { session, message } => {
-                let slot = message.data_info_id().and_then(|id| self.slot_of(id));
-                self.say(slot, session, message, out);
+            Event::Expel(clients) => self.restart().expel(now, &clients),
+            Event::HoldGraces(is_paused) => self.state.retention.set_paused(is_paused),
+            Event::Renew(data_info_id) => {
+                // An incomplete owner renews every list when it completes.
+                let exists = self.state.datums.get(&data_info_id).is_some();
+                if exists && self.topology.is_complete(&data_info_id) {
+                    self.renew(now, &data_info_id);
+                }
             }
-            effect => out.push(effect),
+            Event::Seal => self.state.journal.seal(),
+            // `Replicator` handles these, and a single node ignores them.
+            Event::Declared { .. }
+            | Event::FromNode { .. }
+            | Event::Table(_)
+            | Event::Linked(_) => {}
         }
     }
 
-    fn notify(&mut self, out: &mut Vec<Effect>) {
-        while let Some(data_info_id) = self.changed.pop_front() {
-            if self.is_told_later(&data_info_id) {
-                continue;
-            }
-            // An unused datum whose version cannot grow looks unchanged, and may be gone already.
-            if let Some(datum) = self.datums.get_mut(&data_info_id) {
-                datum.notify(&data_info_id, out);
-            }
-        }
-    }
-
-    /// A session says something that this shard takes.
-    fn on_told(&mut self, now: Now, session: Member, message: ToData, out: &mut Vec<Effect>) {
-        let slot = self.slot_of(message.data_info_id());
-        let (token, refused): (Token, Option<Denial>) = match message {
+    /// Handles a request from a session. Writes are acknowledged without waiting for the disk.
+    fn on_request(&mut self, now: Now, session: Member, request: ToData, out: &mut Vec<Effect>) {
+        let slot = self.topology.slot_of(request.data_info_id());
+        let (token, refused) = match request {
             ToData::Put {
                 data_info_id,
                 publisher,
@@ -562,100 +343,260 @@ impl Data {
                 mut removal,
                 token,
             } => {
-                let too_much = self.drop_too_much(&data_info_id, &mut removal);
-                let forbidden = self.on_remove(now, data_info_id, register_id, &removal);
-                (token, forbidden.map(Denial::Removed).or(too_much))
+                let no_room = self.drop_oversized_successor(&data_info_id, &mut removal);
+                let forbidden = self.remove(now, data_info_id, register_id, &removal);
+                (token, forbidden.map(Denial::Removed).or(no_room))
             }
             ToData::Interest { data_info_id, have } => {
-                return self.on_interest(now, session, data_info_id, have, out);
+                let interest = PendingInterest {
+                    session,
+                    data_info_id,
+                    have,
+                };
+                return self.interests().on_interest(now, interest, out);
             }
             ToData::NoInterest { data_info_id } => {
-                return self.on_no_interest(now.monotonic, session, &data_info_id);
+                let now = now.monotonic;
+                return self.interests().on_no_interest(now, session, &data_info_id);
             }
         };
-        self.say(slot, session, ToSession::Done { token, refused }, out);
+        let done = ToSession::Done { token, refused };
+        self.topology.send(slot, session, done, out);
     }
 
-    fn forget_empty(&mut self, now: Instant) {
-        while let Some(data_info_id) = self.emptied.pop_due(now) {
-            let datum = self.datums.get_mut(&data_info_id);
-            if datum.is_some_and(|datum| {
-                datum.kept_until = None;
-                datum.is_forgettable()
-            }) {
-                self.datums.remove(&data_info_id);
+    /// Registers a publisher, and returns the reason if it is refused. A resync passes
+    /// `check_capacity` as false: an owner has accepted its publishers before.
+    fn put(
+        &mut self,
+        now: Now,
+        data_info_id: DataInfoId,
+        publisher: Arc<Publisher>,
+        check_capacity: bool,
+    ) -> Option<Denial> {
+        let register_id = &publisher.register_id;
+        self.topology.mark_dirty(&data_info_id, Some(register_id));
+        let tombstone = self.state.tombstones.find(&data_info_id, register_id);
+        let datum = self.state.datums.get_or_insert(&data_info_id);
+        if check_capacity && let Err(bound) = datum.check_room(&publisher, &self.state.capacity) {
+            self.state.release_if_unused(now.monotonic, &data_info_id);
+            return Some(Denial::NoRoom(bound));
+        }
+        let (change, refused) = datum.put(Arc::clone(&publisher), tombstone);
+        let predecessor = match change {
+            Shift::Shown { was: None, .. } if datum.awaiting > 0 => {
+                datum.take_former_life(&publisher)
+            }
+            _ => Shift::Unseen,
+        };
+        self.state.stats.registrations_stale += u64::from(matches!(change, Shift::Unseen));
+        self.commit(now, &data_info_id, change);
+        self.commit(now, &data_info_id, predecessor);
+        refused.map(Denial::Removed)
+    }
+
+    /// Drops the successor from a removal if there is no room for it, and returns the reason.
+    fn drop_oversized_successor(
+        &mut self,
+        data_info_id: &DataInfoId,
+        removal: &mut Removal,
+    ) -> Option<Denial> {
+        let successor = removal.successor.as_ref()?;
+        let datum = self.state.datums.get_mut(data_info_id)?;
+        let bound = datum.check_room(successor, &self.state.capacity).err()?;
+        removal.successor = None;
+        Some(Denial::NoRoom(bound))
+    }
+
+    /// Removes a session's claim. Returns the tombstone that hides its successor, if one does.
+    fn remove(
+        &mut self,
+        now: Now,
+        data_info_id: DataInfoId,
+        register_id: RegisterId,
+        removal: &Removal,
+    ) -> Option<Order> {
+        let (at, id, state) = (now.monotonic, &data_info_id, &mut *self.state);
+        self.topology.mark_dirty(id, Some(&register_id));
+        let tombstone = state.tombstones.bury(at, id, &register_id, removal.order);
+        let datum = state.datums.get_mut(id)?;
+        let (protection, stats) = (&mut state.protection, &mut state.stats);
+        let is_held = protection.try_hold(at, id, datum, &register_id, removal, stats);
+        let (change, refused) = datum.remove(&register_id, removal, tombstone, is_held);
+        let is_unchanged = matches!(change, Shift::Unseen);
+        self.commit(now, id, change);
+        if is_unchanged && !is_held {
+            self.state.release_if_unused(at, id);
+        }
+        refused
+    }
+
+    /// Completes a change to a list: updates the counts, issues a version, appends to the journal
+    /// and queues the notice.
+    fn commit(&mut self, now: Now, data_info_id: &DataInfoId, change: Shift) {
+        let id = data_info_id;
+        let old = match change {
+            Shift::Unseen => return,
+            Shift::HolderMoved { was: old, is: new } => {
+                self.restart().count_if_awaited(id, &new);
+                self.topology.mark_dirty(id, Some(&new.register_id));
+                self.state.journal.put_unseen(id, &new, Some(&old));
+                Some(old)
+            }
+            Shift::Shown { was: old, is: new } => {
+                self.restart().count_if_awaited(id, &new);
+                self.state.stored.replace(old.as_deref(), Some(&new));
+                if old.is_none() {
+                    self.state.cancel_expiry(id);
+                }
+                let version = self.mark_changed(now, id);
+                self.topology.mark_dirty(id, Some(&new.register_id));
+                self.state.journal.put(id, &new, old.as_deref(), version);
+                old
+            }
+            Shift::Gone { was: old } => {
+                self.state.stored.replace(Some(&old), None);
+                let version = self.mark_changed(now, id);
+                self.topology.mark_dirty(id, Some(&old.register_id));
+                self.state.journal.removed(id, &old, version);
+                self.state.schedule_expiry(now.monotonic, id);
+                Some(old)
+            }
+        };
+        if let Some(old) = old.filter(|old| old.awaits_client()) {
+            self.restart().on_no_longer_awaited(now, id, &old);
+        }
+    }
+
+    /// Gives the datum its next version and queues its notice.
+    fn mark_changed(&mut self, now: Now, data_info_id: &DataInfoId) -> DatumVersion {
+        let version = self.provisional_version(data_info_id);
+        let version = version.unwrap_or_else(|| self.next_version(now, data_info_id));
+        self.set_version(now, data_info_id, version);
+        version
+    }
+
+    /// The lowest higher version, if the list may be outdated because a takeover is in progress.
+    /// No session sees it. With a version from the clock, this list would be the newest of all
+    /// journals after another crash, and the list that was pushed last would be lost.
+    fn provisional_version(&mut self, data_info_id: &DataInfoId) -> Option<DatumVersion> {
+        if !self.topology.may_be_outdated(data_info_id) {
+            return None;
+        }
+        let version = self.state.datums.get(data_info_id)?.version().successor();
+        self.state.versions.raise(version);
+        Some(version)
+    }
+
+    /// Issues a version above all that this shard has issued or seen.
+    fn next_version(&mut self, now: Now, data_info_id: &DataInfoId) -> DatumVersion {
+        let (versions, journal) = (&mut self.state.versions, &mut self.state.journal);
+        let renew_at = journal.renew_at();
+        let version = match self.topology.epoch_of(data_info_id) {
+            Some(epoch) => versions.next_of(epoch, now, renew_at),
+            None => versions.next(now, renew_at),
+        };
+        if versions.is_at(now, renew_at) {
+            journal.reserve(versions.reserve(now));
+        }
+        version
+    }
+
+    fn set_version(&mut self, now: Now, data_info_id: &DataInfoId, version: DatumVersion) {
+        let state = &mut *self.state;
+        state.stats.datum_versions += 1;
+        let found = state.datums.find_mut(data_info_id);
+        let (index, datum) = found.expect("the caller has just changed it");
+        let recent_changes = &mut state.recent_changes;
+        recent_changes.note(now.monotonic, index, data_info_id);
+        if datum.advance(version) {
+            // Bounded by the datums: each is queued once until its notice is sent.
+            state.outbox.changed.push_back(data_info_id.clone());
+        }
+    }
+
+    /// Gives an unchanged list a new version.
+    fn renew(&mut self, now: Now, data_info_id: &DataInfoId) {
+        let version = self.next_version(now, data_info_id);
+        self.set_version(now, data_info_id, version);
+        self.topology.mark_dirty(data_info_id, None);
+        self.state.journal.renewed(data_info_id, version);
+        self.state.schedule_expiry(now.monotonic, data_info_id);
+    }
+
+    /// Ends the turn on a single node. `Replicator::on_timeout` adds the cluster's steps to these.
+    fn on_timeout(&mut self, now: Now, out: &mut Vec<Effect>) {
+        self.restart().on_timeout(now, out);
+        protection::end_holds(self, now);
+        self.restart().renew_uncertain(now);
+        self.flush(now, out);
+    }
+
+    /// Builds the notices of this turn and starts the journal write that they wait for. While a
+    /// write is in flight, changes stay queued.
+    fn flush(&mut self, now: Now, out: &mut Vec<Effect>) {
+        if self.state.journal.is_gate_open() {
+            self.send_gated(out);
+            self.state.outbox.answer_interests(&mut self.state.datums);
+            self.build_notices();
+        }
+        let state = &mut *self.state;
+        let has_waiters = !state.outbox.gated.is_empty();
+        let (datums, versions) = (&state.datums, &state.versions);
+        state.journal.work(now, datums, versions, has_waiters, out);
+        self.release_written(out);
+    }
+
+    fn build_notices(&mut self) {
+        let (outbox, datums) = (&mut self.state.outbox, &mut self.state.datums);
+        while let Some(data_info_id) = outbox.changed.pop_front() {
+            if self.topology.defer_notice(&data_info_id) {
+                continue;
+            }
+            // An unused datum whose version cannot grow looks unchanged, and may be gone already.
+            if let Some(datum) = datums.get_mut(&data_info_id) {
+                datum.notify(&data_info_id, &mut outbox.gated);
             }
         }
+    }
+
+    /// Sends the messages whose journal write has completed, or is not waited for any more.
+    fn release_written(&mut self, out: &mut Vec<Effect>) {
+        if self.state.journal.is_gate_open() {
+            self.send_gated(out);
+        }
+        out.extend(self.state.journal.take_reports().map(Effect::Report));
+    }
+
+    fn send_gated(&mut self, out: &mut Vec<Effect>) {
+        self.topology.route_all(&mut self.state.outbox.gated, out);
     }
 }
 
-impl Machine for Data {
-    type Event = Event;
-    type Effect = Effect;
-
-    fn handle(&mut self, now: Now, event: Event, out: &mut Vec<Effect>) {
-        match event {
-            Event::FromSession { session, message } => match self.slot_of(message.data_info_id()) {
-                Some(slot) => self.on_said(now, slot, session, Said::Told(message), out),
-                None => self.on_told(now, session, message, out),
-            },
-            Event::Declared {
-                session,
-                slot,
-                declare,
-            } => self.on_said(now, slot, session, Said::Declared(*declare), out),
-            Event::FromNode { node, parcel } => self.on_parcel(now, node, *parcel, out),
-            Event::Table(table) => self.on_table(now, table, out),
-            Event::Linked(node) => self.on_linked(node, out),
-            Event::Disk {
-                lane,
-                result,
-                buffer,
-            } => {
-                self.journal.on_done(now, lane, result, buffer, out);
-                self.release(out);
-            }
-            Event::Expel(clients) => self.expel(now, &clients),
-            Event::HoldGraces(is_on) => self.graces_are_held = is_on,
-            Event::Renew(data_info_id) => {
-                // Whoever is not complete yet gives it a new version then.
-                if self.datums.get(&data_info_id).is_some() && self.is_complete(&data_info_id) {
-                    self.renew(now, &data_info_id);
-                }
-            }
-            Event::Seal => self.journal.seal(),
+impl ShardState {
+    /// Drops a datum that existed only for hidden claims or for interested sessions. If it was
+    /// ever published, schedules its expiry instead.
+    fn release_if_unused(&mut self, now: Instant, data_info_id: &DataInfoId) {
+        let Some(datum) = self.datums.get(data_info_id) else {
+            return;
+        };
+        if datum.was_never_published() && datum.is_unused() {
+            self.datums.remove(data_info_id);
+        } else if datum.kept_until.is_none() {
+            self.schedule_expiry(now, data_info_id);
         }
     }
 
-    fn next_timeout(&self) -> Option<Instant> {
-        let is_untold = !self.changed.is_empty() || !self.asking.is_empty();
-        if is_untold && self.journal.is_gate_open() || self.is_renewing() {
-            return Some(Instant::default());
+    /// If the datum is empty, restarts the period for which its version is remembered.
+    fn schedule_expiry(&mut self, now: Instant, data_info_id: &DataInfoId) {
+        if let Some(datum) = self.datums.get_mut(data_info_id) {
+            self.empty_datums.schedule(now, data_info_id, datum);
         }
-        let emptied = self.emptied.next_timeout();
-        let ends = |it: &&Awaiting| it.withholds_any() || !self.graces_are_held;
-        let awaiting = self.awaiting.as_ref().filter(ends);
-        let awaiting = awaiting.and_then(Awaiting::next_timeout);
-        let holds = self.holds.first().map(|&(until, _)| until);
-        let journal = self.journal.next_timeout();
-        let tombstones = self.tombstones.next_timeout();
-        let cluster = self.cluster_timeout();
-        [cluster, emptied, awaiting, holds, journal, tombstones]
-            .into_iter()
-            .flatten()
-            .min()
     }
 
-    fn handle_timeout(&mut self, now: Now, out: &mut Vec<Effect>) {
-        self.settle_returning(now, out);
-        self.end_graces(now, out);
-        self.ask_for_declares(now, out);
-        self.end_holds(now);
-        self.renew_unsure(now);
-        self.tell(now, out);
-        self.forget_released();
-        self.forget_empty(now.monotonic);
-        self.tombstones.expire(now.monotonic);
+    fn cancel_expiry(&mut self, data_info_id: &DataInfoId) {
+        if let Some(datum) = self.datums.get_mut(data_info_id) {
+            self.empty_datums.cancel(data_info_id, datum);
+        }
     }
 }
 

@@ -151,9 +151,10 @@ impl Claims {
         };
         // A session that was declared gone and lives anew may have declared it before it says this again.
         let declared = self.take(successor.holder);
-        let is_forbidden = match counted || declared.is_some_and(|it| it.counts()) {
-            true => tombstone.forbids_version_of(successor.order),
-            false => tombstone.forbids_late(successor.order),
+        let is_forbidden = if counted || declared.is_some_and(|it| it.counts()) {
+            tombstone.forbids_version_of(successor.order)
+        } else {
+            tombstone.forbids_late(successor.order)
         };
         self.0.push(Claim {
             publisher: Arc::clone(successor),

@@ -144,9 +144,10 @@ impl Datum {
         let former = self.former_bytes(publisher);
         let replaced = former.unwrap_or(0);
         if added > replaced && listed + added - replaced > bytes_max {
-            return Err(match added > bytes_max {
-                true => Bound::OneInList { bytes_max },
-                false => Bound::List { bytes_max },
+            return Err(if added > bytes_max {
+                Bound::OneInList { bytes_max }
+            } else {
+                Bound::List { bytes_max }
             });
         }
         match former {
@@ -303,9 +304,10 @@ impl Datum {
         if is.as_ref().is_some_and(|is| is.is_held) {
             self.rare().held.insert(register_id.clone());
         }
-        match claims.is_empty() {
-            true => self.drop_rare_if_empty(),
-            false => self.rare().keep_unseen(register_id.clone(), claims),
+        if claims.is_empty() {
+            self.drop_rare_if_empty()
+        } else {
+            self.rare().keep_unseen(register_id.clone(), claims)
         }
         let is: Option<Arc<Publisher>> = is.map(Arc::from);
         if let Some(is) = &is {
@@ -462,9 +464,10 @@ impl Datum {
         if is.as_ref().is_some_and(|is| is.is_held) {
             self.rare().held.insert(register_id.clone());
         }
-        match claims.is_empty() {
-            true => self.drop_rare_if_empty(),
-            false => self.rare().keep_unseen(register_id.clone(), claims),
+        if claims.is_empty() {
+            self.drop_rare_if_empty()
+        } else {
+            self.rare().keep_unseen(register_id.clone(), claims)
         }
         match (was, is.map(Arc::from)) {
             (None, None) => Shift::Unseen,

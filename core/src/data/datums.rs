@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use slab::Slab;
 
+use crate::cluster::exchange::Removal;
 use crate::cluster::slots::{Slot, SlotCount};
-use crate::model::names::DataInfoId;
+use crate::model::names::{DataInfoId, RegisterId};
+use crate::model::publisher::Holder;
 use crate::support::tables::{Seed, Table};
 
 use super::datum::Datum;
@@ -61,6 +63,29 @@ impl DatumStore {
     pub(super) fn in_slot(&self, slot: Slot) -> impl Iterator<Item = &Datum> {
         let ids = self.by_slot.as_ref().and_then(|it| it.ids.get(&slot));
         ids.into_iter().flatten().filter_map(|id| self.get(id))
+    }
+
+    /// A removal for each claim in a slot whose holder matches.
+    pub(super) fn removals_in(
+        &self,
+        slot: Slot,
+        matches: impl Fn(Holder) -> bool,
+        may_return: bool,
+    ) -> Vec<(DataInfoId, RegisterId, Removal)> {
+        let mut removals = Vec::new();
+        for data_info_id in self.of_slot(slot) {
+            let claims = self.get(&data_info_id).into_iter().flat_map(Datum::claims);
+            for claim in claims.filter(|claim| matches(claim.holder)) {
+                let removal = Removal {
+                    holder: claim.holder,
+                    order: claim.order,
+                    may_return,
+                    successor: None,
+                };
+                removals.push((data_info_id.clone(), claim.register_id.clone(), removal));
+            }
+        }
+        removals
     }
 
     /// All of them, in no order.

@@ -34,8 +34,9 @@ use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::Publisher;
 use crate::model::version::{DatumVersion, Reservation, VersionClock};
 
+use super::Effect;
 use super::datums::DatumStore;
-use super::{Effect, Report};
+use super::report::Report;
 use accounts::Accounts;
 use background::Step;
 use ceiling::Ceiling;
@@ -96,24 +97,27 @@ impl Journal {
     /// A journal that goes on behind what former lives left; `floor` is above all versions they gave.
     pub fn new(life: Life, former: Former, floor: DatumVersion) -> Self {
         let is_off = life.durability == Durability::Off;
-        let condition = match is_off {
-            true => Condition::Off,
-            false => Condition::Healthy,
+        let condition = if is_off {
+            Condition::Off
+        } else {
+            Condition::Healthy
         };
         let first = Snapshot::of_first_segment(former.needs_snapshot);
         Self {
-            complete_in: match former.has_gap {
-                true => IN_NO_START,
-                false => former.boot_id.unwrap_or(life.boot_id),
+            complete_in: if former.has_gap {
+                IN_NO_START
+            } else {
+                former.boot_id.unwrap_or(life.boot_id)
             },
             life,
             gate: Gate::new(condition, floor),
             ceiling: Ceiling::new(floor),
             live: None,
             write_by: None,
-            mark: match former.has_gap {
-                true => Mark::Set,
-                false => Mark::None,
+            mark: if former.has_gap {
+                Mark::Set
+            } else {
+                Mark::None
             },
             accounts: Accounts::new(former.records),
             shelf: Shelf::of(former),

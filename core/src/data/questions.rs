@@ -13,20 +13,23 @@ use crate::query::{
 };
 use crate::stats::Stats;
 
-use super::{Data, Datum};
+use super::Data;
+use super::datum::Datum;
+use super::datums::DatumStore;
 
 impl Data {
     /// The answer to a question about datums; `None` if it is one for the session role.
     pub fn answer(&self, query: &Query) -> Option<Answer> {
+        let datums = &self.state.datums;
         Some(match query {
             Query::Datum { data_info_id } => {
-                let datum = self.datums.get(data_info_id);
+                let datum = datums.get(data_info_id);
                 Answer::Datum(datum.map(|datum| datum_row(data_info_id, datum)))
             }
-            Query::Datums { after } => Answer::Datums(self.datum_rows(after)),
+            Query::Datums { after } => Answer::Datums(datum_rows(datums, after)),
             Query::StoredPublishers { of, after } => Answer::Publishers(match of {
-                Selection::DataInfoId(wanted) => self.publishers_of(wanted, after),
-                Selection::All | Selection::Connections(_) => self.stored_publishers(of, after),
+                Selection::DataInfoId(wanted) => publishers_of(datums, wanted, after),
+                Selection::All | Selection::Connections(_) => stored_publishers(datums, of, after),
             }),
             _ => return None,
         })
@@ -34,7 +37,11 @@ impl Data {
 
     /// The services that changed most lately, with this in their names.
     pub fn busiest(&self, now: Instant, named: &str) -> Vec<BusyRow> {
-        let busy = self.lately.busiest(now, &self.datums).into_iter();
+        let busy = self
+            .state
+            .recent_changes
+            .busiest(now, &self.state.datums)
+            .into_iter();
         let meant = busy.filter(|it| contains(it.id.data_id(), named));
         let rows = meant.take(limits::BUSIEST_MAX).map(|it| BusyRow {
             datum: datum_row(it.id, it.datum),
@@ -45,82 +52,84 @@ impl Data {
 
     /// Adds what this shard holds.
     pub fn count(&self, counts: &mut Counts) {
-        counts.datums = self.datums.len() as u64;
-        counts.stored_publishers = self.stored.count as u64;
+        counts.datums = self.state.datums.len() as u64;
+        counts.stored_publishers = self.state.stored.count as u64;
         counts.awaiting_publishers = self.awaiting() as u64;
     }
 
     /// The counters, with the gauges as they are.
     pub fn gauge(&mut self) -> &Stats {
-        self.stats.datums = self.datums.len() as u64;
-        self.stats.stored_publishers = self.stored.count as u64;
-        self.stats.memory_publishers =
-            (self.stored.record_bytes() + self.stored.listed_bytes()) as u64;
-        self.stats.memory_removals = self.tombstones.bytes() as u64;
-        self.stats.removals_forgotten_early = self.tombstones.forgotten_early();
-        self.stats.memory_services = (self.datums.len() * memory::SERVICE_BYTES) as u64;
-        self.stats.memory_buffers = self.journal.pending_bytes() as u64;
-        self.stats.queue_changes = self.changed.len() as u64;
-        self.stats.publishers_awaiting = self.awaiting() as u64;
+        let state = &mut self.state;
+        let stats = &mut state.stats;
+        stats.datums = state.datums.len() as u64;
+        stats.stored_publishers = state.stored.count as u64;
+        stats.memory_publishers =
+            (state.stored.record_bytes() + state.stored.listed_bytes()) as u64;
+        stats.memory_removals = state.tombstones.bytes() as u64;
+        stats.removals_forgotten_early = state.tombstones.forgotten_early();
+        stats.memory_services = (state.datums.len() * memory::SERVICE_BYTES) as u64;
+        stats.memory_buffers = state.journal.pending_bytes() as u64;
+        stats.queue_changes = state.outbox.changed.len() as u64;
+        stats.publishers_awaiting = state.retention.awaited_count() as u64;
         let cluster = self.cluster.as_ref();
-        self.stats.said_awaiting_copies = cluster.map_or(0, |it| it.waiting() as u64);
-        self.stats.journal_degraded = u64::from(self.journal.trouble().is_some());
-        self.stats.journal_written_bytes = self.journal.written_bytes();
-        self.stats.journal_disk_bytes = self.journal.disk_bytes();
-        self.stats.journal_live_bytes = self.journal.live_bytes();
-        self.stats.journal_pending_bytes = self.journal.pending_bytes() as u64;
-        &self.stats
+        stats.said_awaiting_copies = cluster.map_or(0, |it| it.unreplicated_count() as u64);
+        stats.journal_degraded = u64::from(state.journal.trouble().is_some());
+        stats.journal_written_bytes = state.journal.written_bytes();
+        stats.journal_disk_bytes = state.journal.disk_bytes();
+        stats.journal_live_bytes = state.journal.live_bytes();
+        stats.journal_pending_bytes = state.journal.pending_bytes() as u64;
+        stats
     }
+}
 
-    fn datum_rows(&self, after: &Cursor) -> Slice<DatumRow> {
-        let (start, _) = after.place();
-        let mut gathered = Gathered::default();
-        for (place, held) in self.datums.places_from(start) {
-            if gathered.is_full() {
-                return gathered.until(Some(Cursor::at(place)));
-            }
-            gathered.look();
-            if let Some((id, datum)) = held {
-                gathered.add(datum_row(id, datum));
-            }
+fn datum_rows(datums: &DatumStore, after: &Cursor) -> Slice<DatumRow> {
+    let (start, _) = after.place();
+    let mut gathered = Gathered::default();
+    for (place, held) in datums.places_from(start) {
+        if gathered.is_full() {
+            return gathered.until(Some(Cursor::at(place)));
         }
-        gathered.until(None)
-    }
-
-    fn publishers_of(&self, id: &DataInfoId, after: &Cursor) -> Slice<HeldPublisher> {
-        let mut gathered = Gathered::default();
-        let datum = self.datums.get(id);
-        let stopped = datum.map(|datum| {
-            let all = |_: &Publisher| true;
-            gather(id, datum, told_of(after), all, &mut gathered)
-        });
-        match stopped {
-            None | Some(Ok(())) => gathered.until(None),
-            Some(Err(behind)) => gathered.until(Some(Cursor::Datum { place: 0, behind })),
+        gathered.look();
+        if let Some((id, datum)) = held {
+            gathered.add(datum_row(id, datum));
         }
     }
+    gathered.until(None)
+}
 
-    fn stored_publishers(&self, of: &Selection, after: &Cursor) -> Slice<HeldPublisher> {
-        let (start, _) = after.place();
-        // Only of the datum at which the last slice ended some are told.
-        let mut told = told_of(after);
-        let mut gathered = Gathered::default();
-        for (place, held) in self.datums.places_from(start) {
-            let told = told.take();
-            if gathered.is_full() {
-                return gathered.until(Some(Cursor::at(place)));
-            }
-            gathered.look();
-            let Some((id, datum)) = held else {
-                continue;
-            };
-            let is_meant = |publisher: &Publisher| of.means_peer(publisher.address.into());
-            if let Err(behind) = gather(id, datum, told, is_meant, &mut gathered) {
-                return gathered.until(Some(Cursor::Datum { place, behind }));
-            }
-        }
-        gathered.until(None)
+fn publishers_of(datums: &DatumStore, id: &DataInfoId, after: &Cursor) -> Slice<HeldPublisher> {
+    let mut gathered = Gathered::default();
+    let datum = datums.get(id);
+    let stopped = datum.map(|datum| {
+        let all = |_: &Publisher| true;
+        gather(id, datum, told_of(after), all, &mut gathered)
+    });
+    match stopped {
+        None | Some(Ok(())) => gathered.until(None),
+        Some(Err(behind)) => gathered.until(Some(Cursor::Datum { place: 0, behind })),
     }
+}
+
+fn stored_publishers(datums: &DatumStore, of: &Selection, after: &Cursor) -> Slice<HeldPublisher> {
+    let (start, _) = after.place();
+    // Only of the datum at which the last slice ended some are told.
+    let mut told = told_of(after);
+    let mut gathered = Gathered::default();
+    for (place, held) in datums.places_from(start) {
+        let told = told.take();
+        if gathered.is_full() {
+            return gathered.until(Some(Cursor::at(place)));
+        }
+        gathered.look();
+        let Some((id, datum)) = held else {
+            continue;
+        };
+        let is_meant = |publisher: &Publisher| of.means_peer(publisher.address.into());
+        if let Err(behind) = gather(id, datum, told, is_meant, &mut gathered) {
+            return gathered.until(Some(Cursor::Datum { place, behind }));
+        }
+    }
+    gathered.until(None)
 }
 
 fn datum_row(data_info_id: &DataInfoId, datum: &Datum) -> DatumRow {

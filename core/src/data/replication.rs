@@ -1,10 +1,334 @@
 //! Slot ownership and replication: how a shard takes over a slot and keeps its replicas in sync.
+//!
+//! `Replicator` is the entry point of a shard in cluster mode. It fences peer messages and passes
+//! each event to the handler for its concern:
+//!
+//! | Handler | Job |
+//! |---|---|
+//! | `TakeoverHandler` | gains and gives up slots, and admits session input once the owner may take it |
+//! | `Reconciler` | merges resyncs and newer lists from other nodes into the datums |
+//! | `StreamSender` | sends snapshots and changes to replicas |
+//! | `ReplicaWriter` | applies an owner's snapshots and changes |
+//! | `DigestChecker` | detects divergence between a session and the owner |
 
-pub(super) mod backlog;
+mod apply;
+mod backlog;
 pub(super) mod cluster;
-pub(super) mod digests;
-pub(super) mod ownership;
-pub(super) mod previous_replicas;
-pub(super) mod replica;
-pub(super) mod streams;
-pub(super) mod takeover;
+mod digests;
+mod ownership;
+mod previous_replicas;
+mod reconcile;
+mod replica;
+mod streams;
+mod takeover;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::cluster::fence::{Fence, Verdict};
+use crate::cluster::peer_message::{Content, Parcel};
+use crate::cluster::replication::ToReplica;
+use crate::cluster::resync::Shown;
+use crate::cluster::slots::{Counter, Epoch, Slot, Table};
+use crate::limits;
+use crate::machine::Now;
+use crate::model::names::{Member, NodeId};
+use crate::model::version::DatumVersion;
+
+use super::event::Event;
+use super::retention::graces::GraceHandler;
+use super::retention::protection;
+use super::{Effect, ShardState, ShardWriter};
+use apply::ReplicaWriter;
+use cluster::ShardCluster;
+use digests::DigestChecker;
+use ownership::Said;
+use replica::{Copied, Received};
+use streams::StreamSender;
+use takeover::TakeoverHandler;
+
+/// Handles one event or timeout of a shard in cluster mode.
+pub(super) struct Replicator<'a> {
+    state: &'a mut ShardState,
+    cluster: &'a mut ShardCluster,
+}
+
+/// The origin of a replication message.
+struct StreamSource {
+    owner: NodeId,
+    slot: Slot,
+    epoch: Counter,
+    /// The version of the table that the owner had.
+    table_version: Epoch,
+}
+
+impl<'a> Replicator<'a> {
+    pub(super) fn new(state: &'a mut ShardState, cluster: &'a mut ShardCluster) -> Self {
+        Self { state, cluster }
+    }
+
+    fn writer(&mut self) -> ShardWriter<'_, ShardCluster> {
+        ShardWriter::new(self.state, self.cluster)
+    }
+
+    fn takeover(&mut self) -> TakeoverHandler<'_> {
+        TakeoverHandler::new(self.state, self.cluster)
+    }
+
+    fn sender(&mut self) -> StreamSender<'_> {
+        StreamSender::new(self.state, self.cluster)
+    }
+
+    fn replica(&mut self) -> ReplicaWriter<'_> {
+        ReplicaWriter::new(self.state)
+    }
+
+    pub(super) fn on_event(&mut self, now: Now, event: Event, out: &mut Vec<Effect>) {
+        match event {
+            Event::FromSession { session, message } => {
+                let slot = self.cluster.table.slot_of(message.data_info_id());
+                self.takeover()
+                    .on_input(now, slot, session, Said::Told(message), out);
+            }
+            Event::Declared {
+                session,
+                slot,
+                declare: resync,
+            } => {
+                self.takeover()
+                    .on_input(now, slot, session, Said::Declared(*resync), out);
+            }
+            Event::FromNode {
+                node,
+                parcel: message,
+            } => self.on_peer_message(now, node, *message, out),
+            Event::Table(table) => self.on_table(now, table, out),
+            Event::Linked(node) => {
+                // Messages in flight may be lost, so every stream to that node starts again.
+                for slot in self.cluster.local_slots() {
+                    self.sender().restart_stream(node, slot, out);
+                }
+            }
+            event => self.writer().on_event(now, event, out),
+        }
+    }
+
+    /// Ends the turn: the steps of `ShardWriter::on_timeout`, with the cluster's in between.
+    pub(super) fn on_timeout(&mut self, now: Now, out: &mut Vec<Effect>) {
+        self.writer().restart().on_timeout(now, out);
+        self.end_grace_periods(now, out);
+        self.takeover().on_timeout(now, out);
+        protection::end_holds(&mut self.writer(), now);
+        self.writer().restart().renew_uncertain(now);
+        self.sender().flush(now.monotonic, out);
+        self.writer().flush(now, out);
+        self.drop_released_slots();
+    }
+
+    fn on_peer_message(&mut self, now: Now, node: NodeId, message: Parcel, out: &mut Vec<Effect>) {
+        let cluster = &mut *self.cluster;
+        if !cluster.is_local(message.slot) || !message.is_consistent(cluster.table.count()) {
+            self.state.stats.dropped_stale_message += 1;
+            return;
+        }
+        let fence = Fence {
+            table: &cluster.table,
+            me: cluster.identity.me.node,
+            incarnation: cluster.identity.incarnation,
+        };
+        match fence.judge(node, &message) {
+            Verdict::Taken => self.dispatch(now, node, message, out),
+            // Meta sends every table to every node, so the side that is behind catches up unasked.
+            Verdict::Dropped | Verdict::Refused => {}
+            Verdict::Held => {
+                if cluster.deferred.len() < limits::HELD_PARCELS_MAX {
+                    cluster.deferred.push_back((node, message));
+                }
+            }
+        }
+    }
+
+    /// Handles a peer message that has passed the fence.
+    fn dispatch(&mut self, now: Now, node: NodeId, message: Parcel, out: &mut Vec<Effect>) {
+        let (slot, core) = (message.slot, self.cluster.identity.me.core);
+        let session = Member { node, core };
+        match message.content {
+            Content::ToData(request) => {
+                self.takeover()
+                    .on_input(now, slot, session, Said::Told(request), out);
+            }
+            Content::Declare(resync) => {
+                self.takeover()
+                    .on_input(now, slot, session, Said::Declared(resync), out);
+            }
+            Content::Digests(digests) if digests.are_of(slot) => {
+                let digest = Said::Summed(digests.of(slot));
+                self.takeover().on_input(now, slot, session, digest, out);
+            }
+            Content::Digests(digests) => {
+                DigestChecker::new(self.state, self.cluster).on_digests(node, &digests, out);
+            }
+            Content::ToReplica(update) => {
+                let source = StreamSource {
+                    owner: node,
+                    slot,
+                    epoch: message.counter,
+                    table_version: message.epoch,
+                };
+                self.on_replication(now, source, update, out);
+            }
+            Content::Has { attempt, position } => {
+                self.sender().on_ack(node, slot, attempt, position, out);
+            }
+            Content::Lost(gap) => self.sender().on_gap(node, slot, gap, out),
+            Content::Sealed { position } => self.takeover().on_sealed(now, slot, position, out),
+            Content::KeptWanted { above } => self.on_lists_request(node, slot, above, out),
+            Content::Kept(lists) => self.takeover().on_lists(now, node, slot, lists, out),
+            Content::ToSession(_) | Content::DeclareWanted => {
+                debug_assert!(false, "{slot:?}: sessions hear what is said to them");
+            }
+        }
+    }
+
+    /// Applies a message from the owner of a slot that this node replicates, and acknowledges it.
+    fn on_replication(
+        &mut self,
+        now: Now,
+        source: StreamSource,
+        message: ToReplica,
+        out: &mut Vec<Effect>,
+    ) {
+        let StreamSource {
+            owner,
+            slot,
+            epoch,
+            table_version,
+        } = source;
+        let roles = self.cluster.roles_mut(slot);
+        if roles.owned.as_ref().is_some_and(|it| !it.is_following()) {
+            return;
+        }
+        let replica = roles.replica.take_if(|replica| replica.is_of(owner, epoch));
+        let replica = replica.unwrap_or_else(|| Copied::new(owner, epoch));
+        let replica = roles.replica.insert(replica);
+        replica.given_by = replica.given_by.max(table_version);
+        let received = replica.receive(message);
+        let progress = replica.progress();
+        let ack = || {
+            let (attempt, position) = progress.expect("what was taken in is there up to somewhere");
+            Content::Has { attempt, position }
+        };
+        let response = match received {
+            Received::Nothing => return,
+            Received::Lost(gap) => Content::Lost(gap),
+            Received::Known => ack(),
+            Received::Whole(steps) => {
+                self.cluster.released.remove(&slot);
+                self.replica().replace_slot(now.monotonic, slot, steps);
+                ack()
+            }
+            Received::Changes(steps) => {
+                for step in steps {
+                    self.replica().apply(now.monotonic, step);
+                }
+                ack()
+            }
+        };
+        out.push(self.cluster.to_peer(owner, slot, epoch, response));
+        self.takeover().complete_if_handed_over(now, slot, out);
+    }
+
+    /// Sends the new owner of a slot the lists that this node has above a version.
+    fn on_lists_request(
+        &self,
+        owner: NodeId,
+        slot: Slot,
+        above: DatumVersion,
+        out: &mut Vec<Effect>,
+    ) {
+        let datums = &self.state.datums;
+        let lists = datums.of_slot(slot).into_iter().filter_map(|data_info_id| {
+            let datum = datums
+                .get(&data_info_id)
+                .filter(|it| it.version() > above)?;
+            Some(Shown {
+                data_info_id,
+                version: datum.version(),
+                publishers: datum.publishers().iter().cloned().collect(),
+            })
+        });
+        let epoch = self.cluster.table.row(slot).counter;
+        let content = Content::Kept(lists.collect());
+        out.push(self.cluster.to_peer(owner, slot, epoch, content));
+    }
+
+    /// Installs a newer table, then retries the peer messages that waited for one.
+    fn on_table(&mut self, now: Now, table: Arc<Table>, out: &mut Vec<Effect>) {
+        let (state, cluster) = (&mut *self.state, &mut *self.cluster);
+        // The slot count is fixed when the cluster is created, and all per-slot state is sized by it.
+        if table.epoch() <= cluster.table.epoch() || table.count() != cluster.table.count() {
+            return;
+        }
+        let previous = std::mem::replace(&mut cluster.table, table);
+        cluster.mismatched.clear();
+        state
+            .retention
+            .on_table(now.monotonic, &previous, &cluster.table, &mut state.datums);
+        self.apply_table(now, Some(&previous), out);
+        for (node, message) in std::mem::take(&mut self.cluster.deferred) {
+            self.on_peer_message(now, node, message, out);
+        }
+    }
+
+    /// Takes the roles that the current table assigns, in each slot that may differ from `previous`.
+    pub(super) fn apply_table(
+        &mut self,
+        now: Now,
+        previous: Option<&Table>,
+        out: &mut Vec<Effect>,
+    ) {
+        let early = std::mem::take(&mut self.cluster.replicated_early);
+        let (cluster, table) = (&*self.cluster, &self.cluster.table);
+        // With the same members, most tables change only a few slots.
+        let comparable = previous.filter(|it| it.nodes() == table.nodes());
+        let comparable = comparable.filter(|it| it.sessions() == table.sessions());
+        let is_local = |slot: &Slot| cluster.is_local(*slot);
+        let mut changed: BTreeSet<_> = match comparable {
+            Some(previous) => table.changed_since(previous).filter(is_local).collect(),
+            None => cluster.local_slots().collect(),
+        };
+        changed.extend(early);
+        let previous_version = previous.map_or_else(Epoch::default, Table::epoch);
+        for slot in changed {
+            if self.cluster.released.remove(&slot) {
+                self.replica().drop_slot(slot);
+            }
+            self.takeover().apply_row(now, slot, previous_version, out);
+        }
+        if !self.state.journal.is_complete() && self.cluster.check_recovered() {
+            self.state.journal.be_complete();
+        }
+    }
+
+    /// Removes the claims of sessions whose grace period has ended.
+    fn end_grace_periods(&mut self, now: Now, out: &mut Vec<Effect>) {
+        let expired = self.state.retention.take_expired_sessions(now.monotonic);
+        if !expired.is_empty() {
+            let slots = &self.cluster.complete_slots();
+            let writer = self.writer();
+            GraceHandler { writer, slots }.on_expired(now, expired, out);
+        }
+    }
+
+    /// Drops the data of a batch of slots that this node does not need any more.
+    fn drop_released_slots(&mut self) {
+        let mut cleared = 0;
+        while cleared < limits::SLOTS_CLEARED_PER_TURN
+            && let Some(slot) = self.cluster.released.pop_first()
+        {
+            // Empty slots do not count: in a large cluster, most are empty.
+            cleared += usize::from(self.state.datums.in_slot(slot).next().is_some());
+            self.replica().drop_slot(slot);
+        }
+    }
+}

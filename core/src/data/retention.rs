@@ -1,8 +1,176 @@
 //! Keeps publishers listed for a grace period after a restart or a lost session, so that lists do not
 //! shrink while their clients reconnect.
 
-pub(super) mod awaiting;
+mod awaiting;
 pub(super) mod emptied;
 pub(super) mod graces;
 pub(super) mod protection;
 pub(super) mod returning;
+
+use std::time::Duration;
+
+use crate::cluster::slots::{Slot, Table};
+use crate::limits;
+use crate::machine::Instant;
+use crate::model::publisher::Publisher;
+use crate::model::version::DatumVersion;
+
+use super::datum::Datum;
+use super::datums::DatumStore;
+use super::journal::Journal;
+use super::room::Room;
+use awaiting::Awaiting;
+use graces::{GracePeriods, SessionIncarnation};
+
+/// The restart and grace period state of a shard.
+#[derive(Debug)]
+pub(super) struct Retention {
+    /// The restart grace period of a single node, while it lasts.
+    restart_grace: Option<Awaiting>,
+    /// The grace periods of a cluster node.
+    cluster_graces: GracePeriods,
+    /// The length of the restart grace period.
+    return_grace: Duration,
+    /// The number of listed publishers that await their client.
+    awaited_count: usize,
+    /// The number of publishers removed because their client did not come back.
+    expired_count: usize,
+    /// An operator has paused the expiry of grace periods.
+    is_paused: bool,
+    /// Versions up to this one may have been pushed but lost in a crash.
+    uncertain_through: DatumVersion,
+    /// The next index in the scan that gives those lists new versions.
+    renew_cursor: Option<usize>,
+}
+
+impl Default for Retention {
+    fn default() -> Self {
+        Self {
+            restart_grace: None,
+            cluster_graces: GracePeriods::default(),
+            return_grace: limits::RETURN_GRACE,
+            awaited_count: 0,
+            expired_count: 0,
+            is_paused: false,
+            uncertain_through: DatumVersion::new(0),
+            renew_cursor: None,
+        }
+    }
+}
+
+impl Retention {
+    pub(super) fn set_paused(&mut self, is_paused: bool) {
+        self.is_paused = is_paused;
+    }
+
+    pub(super) fn awaited_count(&self) -> usize {
+        self.awaited_count
+    }
+
+    /// Counts a listed publisher that awaits its client, and reserves memory for its return.
+    pub(super) fn add_awaited(&mut self, publisher: &Publisher, capacity: &mut Room) {
+        self.awaited_count += 1;
+        capacity.await_back(publisher.weight());
+    }
+
+    /// Reverses `add_awaited`.
+    pub(super) fn remove_awaited(&mut self, publisher: &Publisher, capacity: &mut Room) {
+        self.awaited_count -= 1;
+        capacity.settle(publisher.weight());
+    }
+
+    /// Stops counting the awaited publishers of a datum that leaves this shard.
+    pub(super) fn remove_datum(&mut self, datum: &Datum, capacity: &mut Room) {
+        self.awaited_count -= datum.awaiting as usize;
+        datum.awaited().for_each(|it| capacity.settle(it.weight()));
+    }
+
+    pub(super) fn restart_grace_mut(&mut self) -> Option<&mut Awaiting> {
+        self.restart_grace.as_mut()
+    }
+
+    pub(super) fn start_restart_grace(&mut self, now: Instant) {
+        if let Some(grace) = &mut self.restart_grace {
+            grace.begin(now);
+        }
+    }
+
+    /// When the restart grace period ends, or withheld lists are released.
+    pub(super) fn restart_timeout(&self) -> Option<Instant> {
+        let grace = self.restart_grace.as_ref();
+        let grace = grace.filter(|grace| grace.withholds_any() || !self.is_paused);
+        grace.and_then(Awaiting::next_timeout)
+    }
+
+    /// Describes the missing publishers while the restart grace period is extended.
+    pub(super) fn degraded_reason(&self) -> Option<String> {
+        let grace = self.restart_grace.as_ref().filter(|it| it.is_extended())?;
+        let (left, replayed) = (self.awaited_count, grace.replayed());
+        Some(format!(
+            "{left} of {replayed} publishers have not registered again since the restart"
+        ))
+    }
+
+    /// Whether the scan that renews uncertain lists can make progress.
+    pub(super) fn can_renew(&self, datums: &DatumStore, journal: &Journal) -> bool {
+        let cursor = self.renew_cursor.filter(|_| journal.is_ready());
+        cursor.is_some_and(|index| datums.next_from(index).is_some() || !self.withholds_any())
+    }
+
+    fn withholds_any(&self) -> bool {
+        let grace = self.restart_grace.as_ref();
+        grace.is_some_and(Awaiting::withholds_any)
+    }
+
+    /// Drops the restart state of a single node. In a cluster, grace periods start and lists get
+    /// new versions when their slot is complete.
+    pub(super) fn enter_cluster(&mut self) {
+        self.restart_grace = None;
+        self.renew_cursor = None;
+        self.cluster_graces = GracePeriods::default();
+    }
+
+    /// Starts a grace period for each session that is in `previous` but not in `table`, and
+    /// unsubscribes its node from all datums.
+    pub(super) fn on_table(
+        &mut self,
+        now: Instant,
+        previous: &Table,
+        table: &Table,
+        datums: &mut DatumStore,
+    ) {
+        self.cluster_graces.cancel_for_live_sessions(table);
+        let sessions = previous.sessions().iter();
+        for lost in sessions.filter(|it| table.session(it.node) != Some(it.incarnation)) {
+            let session = (lost.node, lost.incarnation);
+            self.cluster_graces.start(session, now + limits::GRACE);
+            datums.each_mut(|datum| datum.remove_interest_of(lost.node));
+        }
+    }
+
+    /// Starts the grace periods for a slot that this node has taken over.
+    pub(super) fn on_takeover(
+        &mut self,
+        now: Instant,
+        slot: Slot,
+        table: &Table,
+        datums: &DatumStore,
+    ) {
+        let graces = &mut self.cluster_graces;
+        graces.start_for(now, self.return_grace, table, datums.in_slot(slot));
+    }
+
+    /// When the next grace period of a cluster node ends.
+    pub(super) fn cluster_timeout(&self) -> Option<Instant> {
+        let next = self.cluster_graces.next_timeout();
+        next.filter(|_| !self.is_paused)
+    }
+
+    /// Takes the sessions whose grace period has ended.
+    pub(super) fn take_expired_sessions(&mut self, now: Instant) -> Vec<SessionIncarnation> {
+        if self.is_paused {
+            return Vec::new();
+        }
+        self.cluster_graces.take_expired(now)
+    }
+}

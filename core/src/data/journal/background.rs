@@ -145,9 +145,12 @@ impl Journal {
             return None;
         }
         let is_urgent = is_sealing || (snapshot.is_some() && self.ceiling.is_rising());
-        live.is_unsynced().then(|| match is_urgent {
-            true => Instant::default(),
-            false => self.synced_at + interval,
+        live.is_unsynced().then(|| {
+            if is_urgent {
+                Instant::default()
+            } else {
+                self.synced_at + interval
+            }
         })
     }
 

@@ -2,8 +2,6 @@
 //!
 //! Each is replaced as a whole. Every truncation and every flipped bit of them is noticed.
 
-use std::fmt;
-
 use super::segment::Header;
 use crate::model::names::{mix, unmix};
 
@@ -40,13 +38,19 @@ pub struct Current {
 }
 
 /// Why bytes are no manifest, or do not say what is current.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ManifestError {
     /// They do not begin as one.
+    #[error("not a journal file")]
     NotOurs,
     /// A checksum or a length is wrong.
+    #[error("damaged")]
     Damaged,
     /// A newer build wrote them.
+    #[error(
+        "journal format {format} was written by a newer version, and this version reads format {FORMAT}: run the newer version, \
+         or move the journal away to start without it"
+    )]
     Newer {
         /// Their format.
         format: u16,
@@ -156,22 +160,6 @@ fn opened(magic: [u8; 8], bytes: &[u8]) -> Result<&[u8], ManifestError> {
         format => Err(ManifestError::Newer { format }),
     }
 }
-
-impl fmt::Display for ManifestError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotOurs => f.write_str("not a journal file"),
-            Self::Damaged => f.write_str("damaged"),
-            Self::Newer { format } => write!(
-                f,
-                "journal format {format} was written by a newer version, and this version reads format {FORMAT}: run the newer version, \
-                 or move the journal away to start without it"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for ManifestError {}
 
 #[cfg(test)]
 mod tests {

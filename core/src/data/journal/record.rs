@@ -7,7 +7,6 @@ mod line;
 #[cfg(test)]
 pub(crate) mod samples;
 
-use std::fmt;
 use std::sync::Arc;
 
 use serde::Deserialize;
@@ -144,11 +143,13 @@ pub struct Origin<'a> {
 }
 
 /// Why bytes are no record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// They end too soon or too late, or a part of them is not what it must be.
+    #[error("malformed record with a valid checksum")]
     Malformed,
     /// The published strings are not as many as was said, or no strings.
+    #[error("malformed publisher data in a record with a valid checksum")]
     Boxes,
 }
 
@@ -335,17 +336,6 @@ impl<'a> Published<'a> {
         })
     }
 }
-
-impl fmt::Display for RecordError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Malformed => "malformed record with a valid checksum",
-            Self::Boxes => "malformed publisher data in a record with a valid checksum",
-        })
-    }
-}
-
-impl std::error::Error for RecordError {}
 
 #[cfg(test)]
 mod tests {

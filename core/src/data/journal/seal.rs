@@ -26,9 +26,10 @@ impl Journal {
             self.gate.condition.retry_now(Instant::default());
             self.mark.hasten();
         }
-        self.seal = match is_failed || self.live.is_some() {
-            true => Seal::Wanted,
-            false => Seal::Done,
+        self.seal = if is_failed || self.live.is_some() {
+            Seal::Wanted
+        } else {
+            Seal::Done
         };
     }
 
@@ -41,9 +42,10 @@ impl Journal {
     pub(super) fn append_seal(&mut self) {
         let version = self.ceiling.version();
         // What may still lack something is not called complete: the next start goes on to make up for it.
-        let last = match self.is_complete() {
-            true => Entry::Sealed,
-            false => Entry::Ceiling { version },
+        let last = if self.is_complete() {
+            Entry::Sealed
+        } else {
+            Entry::Ceiling { version }
         };
         if let (Seal::Wanted, Some(live)) = (self.seal, &mut self.live) {
             live.append(&last, self.gate.written());

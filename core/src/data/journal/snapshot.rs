@@ -180,9 +180,10 @@ impl Journal {
             return None;
         }
         if snapshot.stage == Stage::AwaitCeiling {
-            snapshot.stage = match snapshot.is_first_segment_only {
-                true => Stage::Confirm,
-                false => Stage::Replace,
+            snapshot.stage = if snapshot.is_first_segment_only {
+                Stage::Confirm
+            } else {
+                Stage::Replace
             };
         }
         let operation = match snapshot.stage {

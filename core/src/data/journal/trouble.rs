@@ -44,10 +44,11 @@ impl Journal {
         self.gate.condition.fail(now, failure.said);
         let snapshot = self.snapshot.take();
         if let Some(live) = self.live.take() {
-            match snapshot.as_ref().is_some_and(Snapshot::closes_gap) {
-                true => self.shelf.discard(live.segment()),
+            if snapshot.as_ref().is_some_and(Snapshot::closes_gap) {
+                self.shelf.discard(live.segment());
+            } else {
                 // The segment stays until a snapshot is complete: up to its damage it is sound.
-                false => self.shelf.name(live.segment(), live.written()),
+                self.shelf.name(live.segment(), live.written());
             }
         }
         self.ceiling.on_live_lost();

@@ -11,7 +11,7 @@ use crate::model::names::NodeId;
 
 /// What each other node is to get.
 #[derive(Debug, Default)]
-pub(in crate::data) struct Backlog(BTreeMap<NodeId, Queue>);
+pub(super) struct Backlog(BTreeMap<NodeId, Queue>);
 
 #[derive(Debug, Default)]
 struct Queue {
@@ -35,17 +35,18 @@ struct Copying {
 
 impl Backlog {
     /// This node is to get a copy, whatever it had.
-    pub(in crate::data) fn add(&mut self, node: NodeId, slot: Slot, is_urgent: bool) {
+    pub(super) fn add(&mut self, node: NodeId, slot: Slot, is_urgent: bool) {
         let queue = self.0.entry(node).or_default();
         queue.forget(slot);
-        match is_urgent {
-            true => queue.urgent.insert(slot),
-            false => queue.others.insert(slot),
+        if is_urgent {
+            queue.urgent.insert(slot)
+        } else {
+            queue.others.insert(slot)
         };
     }
 
     /// Somebody waits for the copies of this slot.
-    pub(in crate::data) fn hurry(&mut self, slot: Slot) {
+    pub(super) fn hurry(&mut self, slot: Slot) {
         for queue in self.0.values_mut() {
             if queue.others.remove(&slot) {
                 queue.urgent.insert(slot);
@@ -54,26 +55,30 @@ impl Backlog {
     }
 
     /// The copy whose turn it is.
-    pub(in crate::data) fn next(&mut self, now: Instant) -> Option<(NodeId, Slot)> {
+    pub(super) fn next(&mut self, now: Instant) -> Option<(NodeId, Slot)> {
         self.0.iter_mut().find_map(|(&node, queue)| {
             queue.give_up_late(now);
             if !queue.has_room() {
                 return None;
             }
             let urgent = queue.urgent.pop_first();
-            let next = urgent.or_else(|| match queue.others_at <= now {
-                true => queue.others.pop_first(),
-                false => None,
+            let next = urgent.or_else(|| {
+                if queue.others_at <= now {
+                    queue.others.pop_first()
+                } else {
+                    None
+                }
             });
             Some((node, next?))
         })
     }
 
     /// It was sent.
-    pub(in crate::data) fn sent(
+    pub(super) fn sent(
         &mut self,
         now: Instant,
-        (node, slot): (NodeId, Slot),
+        node: NodeId,
+        slot: Slot,
         attempt: u64,
         bytes: usize,
     ) {
@@ -91,7 +96,7 @@ impl Backlog {
     }
 
     /// It has arrived.
-    pub(in crate::data) fn arrived(&mut self, node: NodeId, slot: Slot, attempt: u64) {
+    pub(super) fn arrived(&mut self, node: NodeId, slot: Slot, attempt: u64) {
         if let Some(queue) = self.0.get_mut(&node)
             && queue
                 .under_way
@@ -103,7 +108,7 @@ impl Backlog {
     }
 
     /// Only these nodes are to get this slot.
-    pub(in crate::data) fn keep(&mut self, slot: Slot, is_meant: impl Fn(NodeId) -> bool) {
+    pub(super) fn keep(&mut self, slot: Slot, is_meant: impl Fn(NodeId) -> bool) {
         self.0.retain(|&node, queue| {
             if !is_meant(node) {
                 queue.forget(slot);
@@ -113,12 +118,16 @@ impl Backlog {
     }
 
     /// When the next copy has its turn, if one waits.
-    pub(in crate::data) fn next_timeout(&self) -> Option<Instant> {
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
         let waiting = self.0.values().filter(|queue| queue.is_waiting());
-        let next = waiting.filter_map(|queue| match queue.has_room() {
-            true if queue.urgent.is_empty() => Some(queue.others_at),
-            true => Some(Instant::default()),
-            false => queue.under_way.values().map(|it| it.until).min(),
+        let next = waiting.filter_map(|queue| {
+            if !queue.has_room() {
+                queue.under_way.values().map(|it| it.until).min()
+            } else if queue.urgent.is_empty() {
+                Some(queue.others_at)
+            } else {
+                Some(Instant::default())
+            }
         });
         next.min()
     }
@@ -162,7 +171,7 @@ mod tests {
 
     fn send(backlog: &mut Backlog, now: Instant, bytes: usize) -> Option<u16> {
         let (node, slot) = backlog.next(now)?;
-        backlog.sent(now, (node, slot), 1, bytes);
+        backlog.sent(now, node, slot, 1, bytes);
         Some(slot.0)
     }
 

@@ -1,5 +1,5 @@
-//! What an owner makes of the sums that sessions send: where one differs twice, or where the slot has just come here, the session is asked for
-//! its word.
+//! Anti-entropy between sessions and owners. Sessions send digests of their registrations. The
+//! owner requests a resync if a digest differs twice in a row, or once right after the slot moved.
 
 use std::collections::BTreeSet;
 
@@ -7,77 +7,82 @@ use crate::cluster::digest::{Digest, Digests};
 use crate::cluster::slots::Slot;
 use crate::model::names::{Incarnation, NodeId};
 use crate::model::publisher::Holder;
+use crate::stats::Stats;
 
-use super::ownership::Ownership;
+use super::cluster::ShardCluster;
 use crate::data::datums::DatumStore;
-use crate::data::{Data, Effect};
+use crate::data::{Effect, ShardState};
 
-impl Data {
-    /// A session says what it publishes in some slots, as sums.
-    pub(in crate::data) fn on_digests(
-        &mut self,
-        node: NodeId,
-        digests: &Digests,
-        out: &mut Vec<Effect>,
-    ) {
-        let Some(cluster) = &mut self.cluster else {
-            return;
-        };
-        let Some(incarnation) = cluster.table.session(node) else {
-            return;
-        };
-        // Once may be by what is under way.
-        let is_told_of = |&(of, slot): &(NodeId, Slot)| of == node && digests.covers(slot);
-        let suspected: BTreeSet<_> = cluster.suspected.extract_if(.., is_told_of).collect();
-        let said = digests.slots.iter().map(|&(slot, _)| slot);
-        let said = said.filter(|&slot| cluster.is_here(slot));
-        // Nothing is said of all others, and nothing held in them.
-        let slots: BTreeSet<_> = self.datums.slots().chain(said).collect();
-        for slot in slots.into_iter().filter(|&slot| digests.covers(slot)) {
-            let owned = cluster.owned(slot);
-            if !owned.is_some_and(Ownership::is_complete)
-                || digest_of(&self.datums, slot, node, incarnation) == digests.of(slot)
-            {
-                continue;
-            }
-            if !suspected.contains(&(node, slot)) {
-                cluster.suspected.insert((node, slot));
-                continue;
-            }
-            self.stats.divergences_repaired += 1;
-            out.extend(cluster.ask_to_declare(slot, node));
+/// Compares a session's digests with the claims that this shard stores for it.
+pub(super) struct DigestChecker<'a> {
+    cluster: &'a mut ShardCluster,
+    datums: &'a DatumStore,
+    stats: &'a mut Stats,
+}
+
+impl<'a> DigestChecker<'a> {
+    pub(super) fn new(state: &'a mut ShardState, cluster: &'a mut ShardCluster) -> Self {
+        Self {
+            cluster,
+            datums: &state.datums,
+            stats: &mut state.stats,
         }
     }
 
-    /// A session whose stream begins anew says what it publishes in a slot, as a sum: the last owner may not have heard all of it.
-    pub(in crate::data) fn on_summed(
+    /// Checks a session's periodic digests of several slots.
+    pub(super) fn on_digests(&mut self, node: NodeId, digests: &Digests, out: &mut Vec<Effect>) {
+        let cluster = &mut *self.cluster;
+        let Some(incarnation) = cluster.table.session(node) else {
+            return;
+        };
+        // Messages in flight can explain a single mismatch.
+        let is_covered = |entry: &(NodeId, Slot)| entry.0 == node && digests.covers(entry.1);
+        let mismatched: BTreeSet<_> = cluster.mismatched.extract_if(.., is_covered).collect();
+        let reported = digests.slots.iter().map(|&(slot, _)| slot);
+        let reported = reported.filter(|&slot| cluster.is_local(slot));
+        // All other slots are empty on both sides.
+        let slots: BTreeSet<_> = self.datums.slots().chain(reported).collect();
+        for slot in slots.into_iter().filter(|&slot| digests.covers(slot)) {
+            if !cluster.is_complete_owner(slot)
+                || digest_of(self.datums, slot, node, incarnation) == digests.of(slot)
+            {
+                continue;
+            }
+            if !mismatched.contains(&(node, slot)) {
+                cluster.mismatched.insert((node, slot));
+                continue;
+            }
+            self.stats.divergences_repaired += 1;
+            out.extend(cluster.request_resync(slot, node));
+        }
+    }
+
+    /// Checks the digest that a session sends when its stream to a slot restarts. The previous
+    /// owner may not have received all its requests.
+    pub(super) fn on_slot_digest(
         &self,
         slot: Slot,
         node: NodeId,
         digest: Digest,
         out: &mut Vec<Effect>,
     ) {
-        let Some(cluster) = &self.cluster else {
-            return;
-        };
-        let Some(incarnation) = cluster.table.session(node) else {
-            return;
-        };
-        if digest_of(&self.datums, slot, node, incarnation) != digest {
-            out.extend(cluster.ask_to_declare(slot, node));
+        if let Some(incarnation) = self.cluster.table.session(node)
+            && digest_of(self.datums, slot, node, incarnation) != digest
+        {
+            out.extend(self.cluster.request_resync(slot, node));
         }
     }
 }
 
-/// What an owner holds of a session in a slot.
+/// The digest of a session's claims in a slot.
 fn digest_of(datums: &DatumStore, slot: Slot, node: NodeId, incarnation: Incarnation) -> Digest {
+    let is_session = |holder: Holder| (holder.node, holder.incarnation) == (node, incarnation.0);
     let mut digest = Digest::default();
     for datum in datums.in_slot(slot) {
-        let declared = datum.declared_claims();
-        let is_its = |it: Holder| (it.node, it.incarnation) == (node, incarnation.0);
-        declared
-            .filter(|claim| is_its(claim.holder))
-            .for_each(|claim| digest += claim);
+        let claims = datum
+            .declared_claims()
+            .filter(|claim| is_session(claim.holder));
+        claims.for_each(|claim| digest += claim);
     }
     digest
 }

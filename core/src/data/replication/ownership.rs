@@ -20,10 +20,11 @@ use crate::model::names::{DataInfoId, Incarnation, Member, NodeId, RegisterId};
 use crate::model::version::DatumVersion;
 
 use super::previous_replicas::Keepers;
+use crate::data::outbox::PendingInterest;
 
 /// How far the owner of a slot is.
 #[derive(Debug)]
-pub(in crate::data) enum Mode {
+pub(super) enum Mode {
     /// It waits for the word of every living session.
     Declaring {
         /// Who has given it, and in which life.
@@ -44,7 +45,7 @@ pub(in crate::data) enum Mode {
 
 /// What a session says to an owner that may have to wait.
 #[derive(Debug)]
-pub(in crate::data) enum Said {
+pub(super) enum Said {
     Told(ToData),
     Declared(Declare),
     /// All that it would declare, as a sum.
@@ -53,37 +54,37 @@ pub(in crate::data) enum Said {
 
 /// One slot that this node owns.
 #[derive(Debug)]
-pub(in crate::data) struct Ownership {
-    pub(in crate::data) counter: Counter,
-    pub(in crate::data) mode: Mode,
+pub(super) struct Ownership {
+    pub(super) counter: Counter,
+    pub(super) mode: Mode,
     /// This node was first replica when it took over: it has all that was ever told.
-    pub(in crate::data) is_whole: bool,
+    pub(super) is_whole: bool,
     /// Who had the slot and may have more of it.
-    pub(in crate::data) keepers: Keepers,
+    pub(super) keepers: Keepers,
     /// The last step that was taken.
     position: Position,
     /// What is different since, by what it is about.
-    pub(in crate::data) dirty: BTreeSet<(DataInfoId, Option<RegisterId>)>,
-    pub(in crate::data) streams: Streams,
+    pub(super) dirty: BTreeSet<(DataInfoId, Option<RegisterId>)>,
+    pub(super) streams: Streams,
     /// What sessions say that only a complete owner takes.
     held: VecDeque<(Member, Said)>,
     /// The newest lists that sessions show, where this node may lack something of them.
     shown: BTreeMap<DataInfoId, Shown>,
     /// The versions that lists had here when it took over, in that case.
-    pub(in crate::data) inherited: BTreeMap<DataInfoId, DatumVersion>,
+    pub(super) inherited: BTreeMap<DataInfoId, DatumVersion>,
     /// Who asked for a list before the owner was complete.
-    pub(in crate::data) asking: Vec<(Member, DataInfoId, DatumVersion)>,
+    pub(super) asking: Vec<PendingInterest>,
     /// What is said once the first replica has this position.
     waiting: VecDeque<(Position, Member, ToSession)>,
     /// How many of that are notices.
     notices_waiting: usize,
     /// Changed while a notice waits: told together behind it.
-    pub(in crate::data) untold: BTreeSet<DataInfoId>,
+    pub(super) untold: BTreeSet<DataInfoId>,
 }
 
 /// Who gets copies of a slot.
 #[derive(Debug, Default)]
-pub(in crate::data) struct Streams {
+pub(super) struct Streams {
     all: Vec<Stream>,
     first: Option<NodeId>,
     learner: Option<(NodeId, Epoch)>,
@@ -94,10 +95,10 @@ pub(in crate::data) struct Streams {
 
 /// The copy that one node gets.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::data) struct Stream {
-    pub(in crate::data) node: NodeId,
-    pub(in crate::data) incarnation: Incarnation,
-    pub(in crate::data) attempt: u64,
+pub(super) struct Stream {
+    pub(super) node: NodeId,
+    pub(super) incarnation: Incarnation,
+    pub(super) attempt: u64,
     /// It had its turn: it gets each step from there on.
     is_sent: bool,
     has: Option<Position>,
@@ -105,12 +106,12 @@ pub(in crate::data) struct Stream {
 
 impl Ownership {
     /// How much is said once the first replica has what it is about.
-    pub(in crate::data) fn waiting(&self) -> usize {
+    pub(super) fn waiting(&self) -> usize {
         self.waiting.len()
     }
 
     /// One that begins, with a copy that follows the last owner or without.
-    pub(in crate::data) fn new(now: Instant, row: &Row, has_copy: bool) -> Self {
+    pub(super) fn new(now: Instant, row: &Row, has_copy: bool) -> Self {
         Self {
             counter: row.counter,
             is_whole: row.is_whole,
@@ -132,12 +133,12 @@ impl Ownership {
         }
     }
 
-    pub(in crate::data) fn is_complete(&self) -> bool {
+    pub(super) fn is_complete(&self) -> bool {
         matches!(self.mode, Mode::Complete)
     }
 
     /// Whether it may go on without those who have not declared: whoever was no first replica may lack what only they can tell.
-    pub(in crate::data) fn has_waited_enough(&self, now: Instant) -> bool {
+    pub(super) fn has_waited_enough(&self, now: Instant) -> bool {
         match self.mode {
             Mode::Declaring { until, .. } => self.is_whole && until <= now,
             Mode::Following { .. } | Mode::Complete => false,
@@ -145,27 +146,27 @@ impl Ownership {
     }
 
     /// Whether every living session has given its word, and nobody is waited for who may have more.
-    pub(in crate::data) fn has_all_there_is(&self, now: Instant, table: &Table) -> bool {
+    pub(super) fn has_all_there_is(&self, now: Instant, table: &Table) -> bool {
         self.is_declaring() && self.keepers.are_heard(now) && self.mode.undeclared(table).is_empty()
     }
 
-    pub(in crate::data) fn is_declaring(&self) -> bool {
+    pub(super) fn is_declaring(&self) -> bool {
         matches!(self.mode, Mode::Declaring { .. })
     }
 
-    pub(in crate::data) fn is_following(&self) -> bool {
+    pub(super) fn is_following(&self) -> bool {
         matches!(self.mode, Mode::Following { .. })
     }
 
     /// Keeps what a session says until the owner is complete. Beyond the bound it is dropped: the session says it again.
-    pub(in crate::data) fn hold(&mut self, session: Member, said: Said) {
+    pub(super) fn hold(&mut self, session: Member, said: Said) {
         if self.held.len() < limits::HELD_PER_SLOT_MAX {
             self.held.push_back((session, said));
         }
     }
 
     /// A session shows these lists.
-    pub(in crate::data) fn compare(&mut self, shown: Vec<Shown>) {
+    pub(super) fn compare(&mut self, shown: Vec<Shown>) {
         for list in shown {
             let newest = self.shown.get(&list.data_info_id).map(|it| it.version);
             if newest < Some(list.version) {
@@ -176,7 +177,7 @@ impl Ownership {
     }
 
     /// The newest list of each service that any session shows, with the version that this node had of it.
-    pub(in crate::data) fn take_shown(&mut self) -> Vec<(Shown, DatumVersion)> {
+    pub(super) fn take_shown(&mut self) -> Vec<(Shown, DatumVersion)> {
         let inherited = std::mem::take(&mut self.inherited);
         let shown = std::mem::take(&mut self.shown).into_values();
         let had = |id: &DataInfoId| inherited.get(id).copied();
@@ -189,35 +190,34 @@ impl Ownership {
     }
 
     /// The owner has everything: gives what was held.
-    pub(in crate::data) fn complete(&mut self) -> VecDeque<(Member, Said)> {
+    pub(super) fn complete(&mut self) -> VecDeque<(Member, Said)> {
         self.mode = Mode::Complete;
         self.take_held()
     }
 
     /// What was held, to be looked at again.
-    pub(in crate::data) fn take_held(&mut self) -> VecDeque<(Member, Said)> {
+    pub(super) fn take_held(&mut self) -> VecDeque<(Member, Said)> {
         std::mem::take(&mut self.held)
     }
 
     /// The last step that was taken.
-    pub(in crate::data) fn position(&self) -> Position {
+    pub(super) fn position(&self) -> Position {
         self.position
     }
 
     /// Takes the step to what is different: from where, and what it is.
-    pub(in crate::data) fn step(
-        &mut self,
-    ) -> (Position, BTreeSet<(DataInfoId, Option<RegisterId>)>) {
+    pub(super) fn step(&mut self) -> (Position, BTreeSet<(DataInfoId, Option<RegisterId>)>) {
         let after = self.position;
         self.position = after.next();
         (after, std::mem::take(&mut self.dirty))
     }
 
     /// Gives back what may be said at once; what a replica must have first waits.
-    pub(in crate::data) fn say(&mut self, to: Member, message: ToSession) -> Option<ToSession> {
-        let position = match self.dirty.is_empty() {
-            true => self.position,
-            false => self.position.next(),
+    pub(super) fn say(&mut self, to: Member, message: ToSession) -> Option<ToSession> {
+        let position = if self.dirty.is_empty() {
+            self.position
+        } else {
+            self.position.next()
         };
         if self.waiting.is_empty() && self.streams.all_have(position) {
             return Some(message);
@@ -229,12 +229,12 @@ impl Ownership {
     }
 
     /// Whether a notice waits for a replica.
-    pub(in crate::data) fn has_notice_waiting(&self) -> bool {
+    pub(super) fn has_notice_waiting(&self) -> bool {
         self.notices_waiting > 0
     }
 
     /// The next of what may be said.
-    pub(in crate::data) fn pop_said(&mut self) -> Option<(Member, ToSession)> {
+    pub(super) fn pop_said(&mut self) -> Option<(Member, ToSession)> {
         let &(position, ..) = self.waiting.front()?;
         if position > self.position || !self.streams.all_have(position) {
             return None;
@@ -245,7 +245,7 @@ impl Ownership {
     }
 
     /// The learner, if it has everything from here on and was not waited for before.
-    pub(in crate::data) fn find_level(&mut self, slot: Slot) -> Option<Level> {
+    pub(super) fn find_level(&mut self, slot: Slot) -> Option<Level> {
         let (node, since) = self.streams.learner?;
         let stream = *self.streams.find(node)?;
         let is_level =
@@ -261,7 +261,7 @@ impl Ownership {
 }
 
 impl Mode {
-    pub(in crate::data) fn declaring(now: Instant) -> Self {
+    pub(super) fn declaring(now: Instant) -> Self {
         Self::Declaring {
             declared: BTreeMap::new(),
             ask_at: now + limits::DECLARE_ASKED_EVERY,
@@ -270,7 +270,7 @@ impl Mode {
     }
 
     /// Who has not given its word yet.
-    pub(in crate::data) fn undeclared(&self, table: &Table) -> Vec<NodeId> {
+    pub(super) fn undeclared(&self, table: &Table) -> Vec<NodeId> {
         let Self::Declaring { declared, .. } = self else {
             return Vec::new();
         };
@@ -293,7 +293,7 @@ impl Stream {
 impl Streams {
     /// Follows the table: gives those who are to get a copy. `seen` is the table that was followed before: whoever has followed only since a later
     /// one may have had no place in a table between the two, and then dropped what it had.
-    pub(in crate::data) fn follow(&mut self, row: &Row, table: &Table, seen: Epoch) -> Vec<NodeId> {
+    pub(super) fn follow(&mut self, row: &Row, table: &Table, seen: Epoch) -> Vec<NodeId> {
         let has_seen_all = table.epoch() <= seen.next();
         let may_have_dropped = |node| {
             let mut followers = row.followers.iter();
@@ -332,7 +332,7 @@ impl Streams {
     }
 
     /// All copies begin anew: gives those who are to get one.
-    pub(in crate::data) fn begin_all(&mut self) -> Vec<NodeId> {
+    pub(super) fn begin_all(&mut self) -> Vec<NodeId> {
         for stream in &mut self.all {
             self.attempts += 1;
             stream.begin(self.attempts);
@@ -341,7 +341,7 @@ impl Streams {
     }
 
     /// The copy of this node begins anew, if it gets one.
-    pub(in crate::data) fn begin(&mut self, node: NodeId) -> Option<NodeId> {
+    pub(super) fn begin(&mut self, node: NodeId) -> Option<NodeId> {
         self.attempts += 1;
         let stream = self.all.iter_mut().find(|stream| stream.node == node)?;
         stream.begin(self.attempts);
@@ -349,7 +349,7 @@ impl Streams {
     }
 
     /// The copy of this node has its turn, if it waits for it.
-    pub(in crate::data) fn send(&mut self, node: NodeId) -> Option<Stream> {
+    pub(super) fn send(&mut self, node: NodeId) -> Option<Stream> {
         let mut streams = self.all.iter_mut();
         let stream = streams.find(|stream| stream.node == node && !stream.is_sent)?;
         stream.is_sent = true;
@@ -357,16 +357,16 @@ impl Streams {
     }
 
     /// Those who get each step.
-    pub(in crate::data) fn sent(&self) -> impl Iterator<Item = &Stream> {
+    pub(super) fn sent(&self) -> impl Iterator<Item = &Stream> {
         self.all.iter().filter(|stream| stream.is_sent)
     }
 
-    pub(in crate::data) fn find(&self, node: NodeId) -> Option<&Stream> {
+    pub(super) fn find(&self, node: NodeId) -> Option<&Stream> {
         self.all.iter().find(|stream| stream.node == node)
     }
 
     /// A node says how far its copy is.
-    pub(in crate::data) fn on_has(&mut self, node: NodeId, attempt: u64, position: Position) {
+    pub(super) fn on_has(&mut self, node: NodeId, attempt: u64, position: Position) {
         let mut streams = self.all.iter_mut();
         if let Some(stream) = streams.find(|it| (it.node, it.attempt) == (node, attempt)) {
             stream.has = stream.has.max(Some(position));

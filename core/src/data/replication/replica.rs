@@ -8,11 +8,11 @@ use crate::model::names::NodeId;
 
 /// A copy that follows an owner.
 #[derive(Debug)]
-pub(in crate::data) struct Copied {
+pub(super) struct Copied {
     owner: NodeId,
-    pub(in crate::data) counter: Counter,
+    pub(super) counter: Counter,
     /// The newest table by which the owner has this node copy it: this one may not know it yet.
-    pub(in crate::data) given_by: Epoch,
+    pub(super) given_by: Epoch,
     attempt: u64,
     /// Up to where everything is there.
     position: Option<Position>,
@@ -22,7 +22,7 @@ pub(in crate::data) struct Copied {
 
 /// What a message means for a copy.
 #[derive(Debug, PartialEq)]
-pub(in crate::data) enum Received {
+pub(super) enum Received {
     /// There is more to come.
     Nothing,
     /// Everything there is, in the place of what there was.
@@ -37,7 +37,7 @@ pub(in crate::data) enum Received {
 
 impl Copied {
     /// A copy of which nothing is there.
-    pub(in crate::data) fn new(owner: NodeId, counter: Counter) -> Self {
+    pub(super) fn new(owner: NodeId, counter: Counter) -> Self {
         Self {
             owner,
             counter,
@@ -50,22 +50,22 @@ impl Copied {
     }
 
     /// Whether it follows this ownership.
-    pub(in crate::data) fn is_of(&self, owner: NodeId, counter: Counter) -> bool {
+    pub(super) fn is_of(&self, owner: NodeId, counter: Counter) -> bool {
         (self.owner, self.counter) == (owner, counter)
     }
 
     /// Which copy, and up to where everything is there.
-    pub(in crate::data) fn progress(&self) -> Option<(u64, Position)> {
+    pub(super) fn progress(&self) -> Option<(u64, Position)> {
         Some((self.attempt, self.position?))
     }
 
     /// Whether all up to there is in it.
-    pub(in crate::data) fn has(&self, position: Position) -> bool {
+    pub(super) fn has(&self, position: Position) -> bool {
         self.position >= Some(position)
     }
 
     /// The owner says something. Gives what is to be kept of it.
-    pub(in crate::data) fn receive(&mut self, message: ToReplica) -> Received {
+    pub(super) fn receive(&mut self, message: ToReplica) -> Received {
         match message {
             ToReplica::Part {
                 attempt,

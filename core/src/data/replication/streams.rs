@@ -1,171 +1,220 @@
-//! What an owner sends to those who copy its slots, and what they make of it.
+//! The owner's side of replication: each replica gets a snapshot of the slot, then the changes of
+//! every turn. Acknowledgements release the messages to sessions that waited for the replica.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 
 use crate::cluster::peer_message::Content;
 use crate::cluster::replication::{CopiedRegistration, Lost, Position, Step, ToReplica};
-use crate::cluster::slots::{Counter, Epoch, Slot};
+use crate::cluster::slots::{Counter, Slot};
 use crate::limits;
-use crate::machine::{Instant, Now};
+use crate::machine::Instant;
 use crate::model::names::{DataInfoId, NodeId, RegisterId};
+use crate::model::tombstones::Tombstones;
+use crate::model::version::DatumVersion;
 
+use super::cluster::ShardCluster;
 use super::ownership::{Ownership, Stream};
-use super::replica::{Copied, Received};
-use crate::data::{Data, Datum, Effect};
+use crate::data::datum::Datum;
+use crate::data::datums::DatumStore;
+use crate::data::report::OwnerReport;
+use crate::data::{Effect, ShardState};
 
-impl Data {
-    /// Sends what became different in this turn to all who copy it, and then the copies whose turn it is.
-    pub(in crate::data) fn stream(&mut self, now: Now, out: &mut Vec<Effect>) {
-        let cluster = self.cluster.as_mut();
-        let dirty = cluster.map(|cluster| std::mem::take(&mut cluster.dirty));
-        for slot in dirty.into_iter().flatten() {
-            self.stream_slot(slot, out);
-            self.release_said(slot, out);
+/// Sends the replication streams of a shard. It only reads the datums.
+pub(super) struct StreamSender<'a> {
+    cluster: &'a mut ShardCluster,
+    datums: &'a DatumStore,
+    tombstones: &'a Tombstones,
+    /// The queue of datums that need a notice. Deferred notices return to it.
+    changed: &'a mut VecDeque<DataInfoId>,
+}
+
+impl<'a> StreamSender<'a> {
+    pub(super) fn new(state: &'a mut ShardState, cluster: &'a mut ShardCluster) -> Self {
+        Self {
+            cluster,
+            datums: &state.datums,
+            tombstones: &state.tombstones,
+            changed: &mut state.outbox.changed,
         }
-        while let Some(cluster) = &mut self.cluster
-            && let Some((node, slot)) = cluster.backlog.next(now.monotonic)
-        {
-            let Some(owned) = cluster.owned_mut(slot).filter(|it| it.is_complete()) else {
+    }
+
+    /// Sends this turn's changes to the replicas, then the snapshots that are due.
+    pub(super) fn flush(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        for slot in std::mem::take(&mut self.cluster.dirty) {
+            self.send_changes(slot, out);
+            self.release_replicated(slot, out);
+        }
+        while let Some((node, slot)) = self.cluster.backlog.next(now) {
+            let Some(owned) = self.cluster.owned_mut(slot).filter(|it| it.is_complete()) else {
                 continue;
             };
-            let (counter, through) = (owned.counter, owned.position());
+            let (epoch, through) = (owned.counter, owned.position());
             if let Some(stream) = owned.streams.send(node) {
-                let bytes = self.send_whole(slot, counter, through, stream, out);
-                if let Some(cluster) = &mut self.cluster {
-                    let backlog = &mut cluster.backlog;
-                    backlog.sent(now.monotonic, (node, slot), stream.attempt, bytes);
-                }
+                let bytes = self.send_snapshot(slot, epoch, through, stream, out);
+                self.cluster
+                    .backlog
+                    .sent(now, node, slot, stream.attempt, bytes);
             }
         }
     }
 
-    /// These nodes get a copy when it is their turn.
-    pub(in crate::data) fn await_turn(&mut self, slot: Slot, nodes: Vec<NodeId>) {
-        let Some(cluster) = &mut self.cluster else {
+    /// Advances the slot's position, and sends its changes to each replica that has been sent a
+    /// snapshot.
+    pub(super) fn send_changes(&mut self, slot: Slot, out: &mut Vec<Effect>) {
+        let Some(owned) = self
+            .cluster
+            .owned_mut(slot)
+            .filter(|it| !it.dirty.is_empty())
+        else {
             return;
         };
-        let is_urgent = cluster.owned(slot).is_some_and(|owned| owned.waiting() > 0);
-        for node in nodes {
-            cluster.backlog.add(node, slot, is_urgent);
-        }
-    }
-
-    pub(in crate::data) fn stream_slot(&mut self, slot: Slot, out: &mut Vec<Effect>) {
-        let cluster = self.cluster.as_mut();
-        let Some(owned) = cluster.and_then(|cluster| cluster.owned_mut(slot)) else {
-            return;
-        };
-        if owned.dirty.is_empty() {
-            return;
-        }
         let (after, dirty) = owned.step();
-        let (to, counter) = (owned.position(), owned.counter);
+        let (to, epoch) = (owned.position(), owned.counter);
         let streams: Vec<Stream> = owned.streams.sent().copied().collect();
         if streams.is_empty() {
             return;
         }
         let steps: Vec<Step> = dirty
             .into_iter()
-            .map(|(data_info_id, register_id)| self.step_of(data_info_id, register_id))
+            .map(|(data_info_id, register_id)| self.export(data_info_id, register_id))
             .collect();
         for stream in streams {
-            let message = ToReplica::Steps {
+            let content = Content::ToReplica(ToReplica::Steps {
                 attempt: stream.attempt,
                 after,
                 to,
                 steps: steps.clone(),
-            };
-            self.send_copy(slot, counter, stream, message, out);
+            });
+            out.push(self.cluster.to_peer(stream.node, slot, epoch, content));
         }
     }
 
-    /// The copy of this node begins anew, if it gets one.
-    pub(in crate::data) fn begin_copy(&mut self, node: NodeId, slot: Slot, out: &mut Vec<Effect>) {
-        let Some(cluster) = &mut self.cluster else {
+    /// Sends the messages to sessions whose changes the replicas have, and reports a learner that
+    /// has caught up.
+    pub(super) fn release_replicated(&mut self, slot: Slot, out: &mut Vec<Effect>) {
+        let cluster = &mut *self.cluster;
+        while let Some((session, message)) = cluster.owned_mut(slot).and_then(Ownership::pop_said) {
+            out.extend(cluster.to_session(slot, session, message));
+        }
+        let Some(owned) = cluster.owned_mut(slot) else {
             return;
         };
-        let standing = cluster.standing_mut(slot);
-        if let Some(owned) = &mut standing.owned
+        if !owned.has_notice_waiting() {
+            // Bounded by the datums: each is either queued or deferred.
+            self.changed.extend(std::mem::take(&mut owned.untold));
+        }
+        if let Some(in_sync) = owned.find_level(slot) {
+            out.push(Effect::ToMeta(OwnerReport::Level(in_sync)));
+        }
+    }
+
+    /// A replica acknowledges a position.
+    pub(super) fn on_ack(
+        &mut self,
+        node: NodeId,
+        slot: Slot,
+        attempt: u64,
+        position: Position,
+        out: &mut Vec<Effect>,
+    ) {
+        self.cluster.backlog.arrived(node, slot, attempt);
+        if let Some(owned) = self.cluster.owned_mut(slot) {
+            owned.streams.on_has(node, attempt, position);
+            self.release_replicated(slot, out);
+        }
+    }
+
+    /// A replica reports a gap in its stream.
+    pub(super) fn on_gap(&mut self, node: NodeId, slot: Slot, gap: Lost, out: &mut Vec<Effect>) {
+        let roles = self.cluster.roles(slot);
+        let owned = roles.owned.as_ref().filter(|owned| owned.is_complete());
+        let handed_over = roles.handover.as_ref().map(|handover| &handover.streams);
+        let streams = owned.map(|owned| &owned.streams).or(handed_over);
+        let stream = streams.and_then(|streams| streams.find(node));
+        if stream.is_some_and(|stream| stream.attempt == gap.attempt) {
+            self.restart_stream(node, slot, out);
+        }
+    }
+
+    /// Restarts the stream to a node from a snapshot, if there is one. The snapshot for a handover
+    /// bypasses the backlog.
+    pub(super) fn restart_stream(&mut self, node: NodeId, slot: Slot, out: &mut Vec<Effect>) {
+        let roles = self.cluster.roles_mut(slot);
+        if let Some(owned) = &mut roles.owned
             && owned.is_complete()
         {
-            let begun = owned.streams.begin(node);
-            self.await_turn(slot, begun.into_iter().collect());
-        } else if let Some(sealed) = &mut standing.sealed
-            && sealed.to == node
+            let restarted = owned.streams.begin(node);
+            self.cluster.queue_snapshots(slot, restarted);
+        } else if let Some(handover) = &mut roles.handover
+            && handover.next_owner == node
         {
-            let (counter, through) = (sealed.counter, sealed.position);
-            sealed.streams.begin(node);
-            if let Some(stream) = sealed.streams.send(node) {
-                self.send_whole(slot, counter, through, stream, out);
+            let (epoch, through) = (handover.epoch, handover.position);
+            handover.streams.begin(node);
+            if let Some(stream) = handover.streams.send(node) {
+                self.send_snapshot(slot, epoch, through, stream, out);
             }
             self.send_seal(slot, out);
         }
     }
 
-    /// Copies everything there is; tells what that costs, in bytes.
-    fn send_whole(
-        &mut self,
+    /// Sends the next owner the position at which the stream ends.
+    pub(super) fn send_seal(&self, slot: Slot, out: &mut Vec<Effect>) {
+        if let Some(handover) = &self.cluster.roles(slot).handover {
+            let (node, position) = (handover.next_owner, handover.position);
+            let content = Content::Sealed { position };
+            out.push(self.cluster.to_peer(node, slot, handover.epoch, content));
+        }
+    }
+
+    /// Sends the whole slot, and returns its cost in bytes.
+    fn send_snapshot(
+        &self,
         slot: Slot,
-        counter: Counter,
+        epoch: Counter,
         through: Position,
         stream: Stream,
         out: &mut Vec<Effect>,
     ) -> usize {
-        let (mut parts, bytes) = self.parts_of(slot);
+        let (mut parts, bytes) = self.snapshot_parts(slot);
         let last = parts.pop().unwrap_or_default();
         let parts = parts.into_iter().map(|steps| (steps, None));
         let parts = parts.chain([(last, Some(through))]);
         for (number, (steps, through)) in (0..).zip(parts) {
-            let message = ToReplica::Part {
+            let content = Content::ToReplica(ToReplica::Part {
                 attempt: stream.attempt,
                 number,
                 steps,
                 through,
-            };
-            self.send_copy(slot, counter, stream, message, out);
+            });
+            out.push(self.cluster.to_peer(stream.node, slot, epoch, content));
         }
         bytes
     }
 
-    fn send_copy(
-        &self,
-        slot: Slot,
-        counter: Counter,
-        stream: Stream,
-        message: ToReplica,
-        out: &mut Vec<Effect>,
-    ) {
-        let content = Content::ToReplica(message);
-        out.extend(self.cluster.as_ref().map(|cluster| Effect::ToNode {
-            node: stream.node,
-            parcel: cluster.parcel(slot, counter, cluster.place.incarnation, content),
-        }));
-    }
-
-    /// All there is of a slot, in parts that are neither many steps nor long, and what it costs.
-    fn parts_of(&self, slot: Slot) -> (Vec<Vec<Step>>, usize) {
+    /// Splits the slot into parts of bounded length and size. Also returns the total cost in bytes.
+    fn snapshot_parts(&self, slot: Slot) -> (Vec<Vec<Step>>, usize) {
         let mut parts = vec![Vec::new()];
-        let (mut bytes, mut whole) = (0, limits::COPY_BYTES_MIN);
+        let (mut part_bytes, mut total_bytes) = (0, limits::COPY_BYTES_MIN);
         for data_info_id in self.datums.of_slot(slot) {
             let ids = self.register_ids_of(&data_info_id);
             for register_id in [None].into_iter().chain(ids.into_iter().map(Some)) {
-                let step = self.step_of(data_info_id.clone(), register_id);
+                let step = self.export(data_info_id.clone(), register_id);
                 let claims = step.registration.iter().flat_map(|it| &it.claims);
-                let pushed: usize = claims.map(|it| it.publisher.pushed_bytes()).sum();
-                bytes += pushed;
-                whole += pushed + limits::COPY_STEP_BYTES;
+                let bytes: usize = claims.map(|it| it.publisher.pushed_bytes()).sum();
+                part_bytes += bytes;
+                total_bytes += bytes + limits::COPY_STEP_BYTES;
                 let part = parts.last_mut().expect("there is one from the beginning");
                 part.push(step);
-                if part.len() >= limits::COPY_PART_STEPS || bytes >= limits::COPY_PART_BYTES {
+                if part.len() >= limits::COPY_PART_STEPS || part_bytes >= limits::COPY_PART_BYTES {
                     parts.push(Vec::new());
-                    bytes = 0;
+                    part_bytes = 0;
                 }
             }
         }
-        (parts, whole)
+        (parts, total_bytes)
     }
 
-    /// The registrations of which there is something: a claim, or that one was removed.
+    /// The registration ids of a service that have a claim or a tombstone.
     fn register_ids_of(&self, data_info_id: &DataInfoId) -> Vec<RegisterId> {
         let datum = self.datums.get(data_info_id);
         let mut ids = datum.map_or_else(Vec::new, Datum::register_ids);
@@ -175,7 +224,8 @@ impl Data {
         ids
     }
 
-    fn step_of(&self, data_info_id: DataInfoId, register_id: Option<RegisterId>) -> Step {
+    /// The current state of a registration, or with `None` only the version of its service.
+    fn export(&self, data_info_id: DataInfoId, register_id: Option<RegisterId>) -> Step {
         let datum = self.datums.get(&data_info_id);
         let registration = register_id.map(|register_id| CopiedRegistration {
             tombstone: self.tombstones.find(&data_info_id, &register_id),
@@ -183,211 +233,9 @@ impl Data {
             register_id,
         });
         Step {
-            version: datum.map_or(crate::data::DatumVersion::NOTHING_KNOWN, Datum::version),
+            version: datum.map_or(DatumVersion::NOTHING_KNOWN, Datum::version),
             data_info_id,
             registration,
         }
     }
-
-    /// A copy says how far it is.
-    pub(in crate::data) fn on_has(
-        &mut self,
-        node: NodeId,
-        slot: Slot,
-        attempt: u64,
-        position: Position,
-        out: &mut Vec<Effect>,
-    ) {
-        let Some(cluster) = &mut self.cluster else {
-            return;
-        };
-        cluster.backlog.arrived(node, slot, attempt);
-        if let Some(owned) = cluster.owned_mut(slot) {
-            owned.streams.on_has(node, attempt, position);
-            self.release_said(slot, out);
-        }
-    }
-
-    /// A copy lacks something.
-    pub(in crate::data) fn on_lost(
-        &mut self,
-        node: NodeId,
-        slot: Slot,
-        lost: Lost,
-        out: &mut Vec<Effect>,
-    ) {
-        let Some(cluster) = &self.cluster else {
-            return;
-        };
-        let standing = cluster.standing(slot);
-        let owned = standing.owned.as_ref().map(|owned| &owned.streams);
-        let sealed = standing.sealed.as_ref().map(|sealed| &sealed.streams);
-        let streams = owned.filter(|_| standing.owned.as_ref().is_some_and(Ownership::is_complete));
-        let stream = streams.or(sealed).and_then(|streams| streams.find(node));
-        if stream.is_some_and(|stream| stream.attempt == lost.attempt) {
-            self.begin_copy(node, slot, out);
-        }
-    }
-
-    /// The owner of a slot that is copied here says something.
-    pub(in crate::data) fn on_copy(
-        &mut self,
-        now: Now,
-        owner: NodeId,
-        (slot, counter, epoch): (Slot, Counter, Epoch),
-        message: ToReplica,
-        out: &mut Vec<Effect>,
-    ) {
-        let Some(cluster) = &mut self.cluster else {
-            return;
-        };
-        let standing = cluster.standing_mut(slot);
-        if standing
-            .owned
-            .as_ref()
-            .is_some_and(|owned| !owned.is_following())
-        {
-            return;
-        }
-        let copied = standing
-            .copied
-            .take_if(|copied| copied.is_of(owner, counter));
-        let mut copied = copied.unwrap_or_else(|| Copied::new(owner, counter));
-        copied.given_by = copied.given_by.max(epoch);
-        let received = copied.receive(message);
-        let progress = copied.progress();
-        standing.copied = Some(copied);
-        let content = match received {
-            Received::Nothing => return,
-            Received::Lost(lost) => Content::Lost(lost),
-            Received::Known => progress_of(progress),
-            Received::Whole(steps) => {
-                self.replace_slot(now.monotonic, slot, steps);
-                progress_of(progress)
-            }
-            Received::Changes(steps) => {
-                steps
-                    .into_iter()
-                    .for_each(|step| self.apply(now.monotonic, step));
-                progress_of(progress)
-            }
-        };
-        out.extend(self.cluster.as_ref().map(|cluster| Effect::ToNode {
-            node: owner,
-            parcel: cluster.parcel(slot, counter, cluster.place.incarnation, content),
-        }));
-        self.complete_if_followed(now, slot, out);
-    }
-
-    /// Forgets some of what need not be here any more.
-    pub(in crate::data) fn forget_released(&mut self) {
-        let mut cleared = 0;
-        while cleared < limits::SLOTS_CLEARED_PER_TURN
-            && let Some(cluster) = &mut self.cluster
-            && let Some(slot) = cluster.released.pop_first()
-        {
-            // Most are empty where there are many nodes.
-            cleared += usize::from(self.datums.in_slot(slot).next().is_some());
-            self.forget_slot(slot);
-        }
-    }
-
-    /// Nothing of a slot is here any more.
-    pub(in crate::data) fn forget_slot(&mut self, slot: Slot) {
-        for (data_info_id, _) in self.take_slot(slot) {
-            self.journal.forgotten(&data_info_id);
-        }
-    }
-
-    /// A whole copy takes the place of what is here.
-    ///
-    /// The journal is told who came and who went, so that a write cut short loses nobody who stays. Only a service that goes back in its version,
-    /// as one may that this node owned, is forgotten first.
-    fn replace_slot(&mut self, now: Instant, slot: Slot, steps: Vec<Step>) {
-        let version_of = |step: &Step| (step.data_info_id.clone(), step.version);
-        let versions: BTreeMap<_, _> = steps.iter().map(version_of).collect();
-        let mut continued = Vec::new();
-        for (data_info_id, was) in self.take_slot(slot) {
-            match versions.get(&data_info_id) {
-                Some(&version) if version >= was.version() => continued.push((data_info_id, was)),
-                _ => self.journal.forgotten(&data_info_id),
-            }
-        }
-        steps.into_iter().for_each(|step| self.apply(now, step));
-        for (data_info_id, was) in continued {
-            let is = self.datums.get_or_insert(&data_info_id);
-            let listed = was.publishers().iter().map(|it| &it.register_id);
-            for gone in listed.filter(|id| is.find(id).is_none()) {
-                self.journal.gone(&data_info_id, gone, is.version());
-            }
-        }
-    }
-
-    /// Takes the datums of a slot out. What is written of them stays.
-    fn take_slot(&mut self, slot: Slot) -> Vec<(DataInfoId, Datum)> {
-        if let Some(cluster) = &mut self.cluster {
-            cluster.released.remove(&slot);
-        }
-        let mut taken = Vec::new();
-        for data_info_id in self.datums.of_slot(slot) {
-            self.keep(&data_info_id);
-            let Some(datum) = self.datums.remove(&data_info_id) else {
-                continue;
-            };
-            self.stored.take(datum.publishers());
-            self.awaited -= datum.awaiting as usize;
-            datum.awaited().for_each(|it| self.room.settle(it.weight()));
-            for publisher in datum.publishers().iter() {
-                self.journal.discount(&data_info_id, publisher);
-            }
-            taken.push((data_info_id, datum));
-        }
-        taken
-    }
-
-    /// Makes the copy what the owner has.
-    pub(in crate::data) fn apply(&mut self, now: Instant, step: Step) {
-        let Step {
-            data_info_id,
-            version,
-            registration,
-        } = step;
-        self.versions.raise(version);
-        let datum = self.datums.get_or_insert(&data_info_id);
-        // No publisher may ever tell the journal of it. Unknown after a restart, it would get a version that subscribers ignore.
-        if datum.publishers().is_empty() && version > datum.version() {
-            self.journal.renewed(&data_info_id, version);
-        }
-        datum.follow(version);
-        if let Some(registration) = registration {
-            let register_id = registration.register_id;
-            let (was, is) = datum.paste_claims(&register_id, registration.claims);
-            self.stored.replace(was.as_deref(), is.as_deref());
-            if let Some(is) = is.as_ref().filter(|it| it.awaits_client()) {
-                self.awaited += 1;
-                self.room.await_back(is.weight());
-            }
-            if let Some(was) = was.as_ref().filter(|it| it.awaits_client()) {
-                self.awaited -= 1;
-                self.room.settle(was.weight());
-            }
-            match (was, is) {
-                (was, Some(is)) => self
-                    .journal
-                    .put(&data_info_id, &is, was.as_deref(), version),
-                (Some(was), None) => self.journal.removed(&data_info_id, &was, version),
-                (None, None) => {}
-            }
-            if let Some(order) = registration.tombstone {
-                self.tombstones
-                    .bury(now, &data_info_id, &register_id, order);
-            }
-        }
-        self.forget_later(now, &data_info_id);
-    }
-}
-
-fn progress_of(progress: Option<(u64, Position)>) -> Content {
-    let (attempt, position) = progress.expect("what was taken in is there up to somewhere");
-    Content::Has { attempt, position }
 }

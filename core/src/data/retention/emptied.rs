@@ -6,6 +6,9 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::DataInfoId;
 
+use crate::data::datum::Datum;
+use crate::data::datums::DatumStore;
+
 /// What one takes beside its name: the datum, its place in the tables, its turn to be forgotten.
 const OVERHEAD_BYTES: usize = 320;
 
@@ -17,13 +20,47 @@ pub(in crate::data) struct Emptied {
 }
 
 impl Emptied {
-    pub(in crate::data) fn insert(&mut self, until: Instant, data_info_id: &DataInfoId) {
+    /// Restarts the datum's expiry if it is empty and was ever published, and cancels it otherwise.
+    pub(in crate::data) fn schedule(
+        &mut self,
+        now: Instant,
+        data_info_id: &DataInfoId,
+        datum: &mut Datum,
+    ) {
+        self.cancel(data_info_id, datum);
+        if datum.publishers().is_empty() && !datum.was_never_published() {
+            let until = now + limits::EMPTY_DATUM_KEPT;
+            datum.kept_until = Some(until);
+            self.insert(until, data_info_id);
+        }
+    }
+
+    pub(in crate::data) fn cancel(&mut self, data_info_id: &DataInfoId, datum: &mut Datum) {
+        if let Some(until) = datum.kept_until.take() {
+            self.remove(until, data_info_id);
+        }
+    }
+
+    /// Removes the expired datums that are not in use.
+    pub(in crate::data) fn forget_due(&mut self, now: Instant, datums: &mut DatumStore) {
+        while let Some(data_info_id) = self.pop_due(now) {
+            let Some(datum) = datums.get_mut(&data_info_id) else {
+                continue;
+            };
+            datum.kept_until = None;
+            if datum.is_forgettable() {
+                datums.remove(&data_info_id);
+            }
+        }
+    }
+
+    fn insert(&mut self, until: Instant, data_info_id: &DataInfoId) {
         if self.by_time.insert((until, data_info_id.clone())) {
             self.bytes += weight(data_info_id);
         }
     }
 
-    pub(in crate::data) fn remove(&mut self, until: Instant, data_info_id: &DataInfoId) {
+    fn remove(&mut self, until: Instant, data_info_id: &DataInfoId) {
         if self.by_time.remove(&(until, data_info_id.clone())) {
             self.bytes -= weight(data_info_id);
         }
@@ -34,7 +71,7 @@ impl Emptied {
     }
 
     /// Takes the next one out that is to be forgotten: its time is over, or all together take too much memory.
-    pub(in crate::data) fn pop_due(&mut self, now: Instant) -> Option<DataInfoId> {
+    fn pop_due(&mut self, now: Instant) -> Option<DataInfoId> {
         let is_over = self.next_timeout()? <= now;
         if !is_over && self.bytes <= limits::EMPTY_DATUMS_BYTES_MAX {
             return None;

@@ -1,5 +1,6 @@
-//! What no living session says any more stays for a while: the clients of a session node that is down are on their way to others, and those of
-//! nodes that were all down are on their way back.
+//! Grace periods in a cluster. Publishers that no live session holds stay listed for a while: the
+//! clients of a failed session node are moving to other nodes, and after a restart of the whole
+//! cluster all clients are reconnecting.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,198 +8,163 @@ use std::time::Duration;
 use crate::cluster::slots::{Slot, Table};
 use crate::limits;
 use crate::machine::{Instant, Now};
-use crate::model::names::{DataInfoId, Incarnation, NodeId, RegisterId};
+use crate::model::names::{Incarnation, NodeId};
 use crate::model::publisher::Holder;
 
-use crate::data::replication::ownership::Ownership;
-use crate::data::{Data, Datum, Effect, Report};
+use crate::data::datum::Datum;
+use crate::data::report::Report;
+use crate::data::topology::Topology;
+use crate::data::{Effect, ShardWriter};
 
-/// One life of a session node, or nobody's: what was read from a journal.
-type Session = (NodeId, Incarnation);
+/// One incarnation of a session node. Publishers replayed from a journal have that of
+/// `Holder::NOBODY`.
+pub(in crate::data) type SessionIncarnation = (NodeId, Incarnation);
 
-/// When what sessions that are down had said goes.
+/// When the claims of sessions that are down expire.
 #[derive(Debug, Default)]
-pub(in crate::data) struct Graces {
-    until: BTreeMap<Session, Instant>,
-    returning: Option<Returning>,
+pub(super) struct GracePeriods {
+    deadlines: BTreeMap<SessionIncarnation, Instant>,
+    replayed: Option<ReplayedGrace>,
 }
 
-/// Publishers that were read from journals, and await their clients.
+/// The grace period of publishers that were replayed from journals and await their clients.
 #[derive(Clone, Copy, Debug)]
-struct Returning {
-    /// How many there were.
+struct ReplayedGrace {
+    /// The number of publishers awaited at the start.
     awaited: usize,
-    until_max: Instant,
+    /// The period is not extended beyond this.
+    deadline_max: Instant,
 }
 
-fn session_of(holder: Holder) -> Session {
+fn session_of(holder: Holder) -> SessionIncarnation {
     (holder.node, Incarnation(holder.incarnation))
 }
 
-impl Graces {
-    /// Unless it has begun, the grace of this session begins.
-    fn begin(&mut self, session: Session, until: Instant) {
-        self.until.entry(session).or_insert(until);
+impl GracePeriods {
+    /// Starts the grace period of a session, unless it is running.
+    pub(super) fn start(&mut self, session: SessionIncarnation, deadline: Instant) {
+        self.deadlines.entry(session).or_insert(deadline);
     }
 
-    /// Whoever is up in the life it had was never gone: a cluster that began anew from an older table did not know it yet.
-    fn end_for_living(&mut self, table: &Table) {
-        self.until
+    /// Starts grace periods for the claims in `datums` whose sessions are not in the table.
+    pub(super) fn start_for<'a>(
+        &mut self,
+        now: Instant,
+        return_grace: Duration,
+        table: &Table,
+        datums: impl Iterator<Item = &'a Datum>,
+    ) {
+        let (mut down, mut awaited) = (BTreeSet::new(), 0);
+        for datum in datums {
+            awaited += datum.awaiting as usize;
+            down.extend(datum.claims().map(|claim| session_of(claim.holder)));
+        }
+        down.retain(|&(node, incarnation)| table.session(node) != Some(incarnation));
+        down.remove(&session_of(Holder::NOBODY));
+        for session in down {
+            self.start(session, now + limits::GRACE);
+        }
+        if awaited > 0 {
+            self.start(session_of(Holder::NOBODY), now + return_grace);
+            let replayed = self.replayed.get_or_insert(ReplayedGrace {
+                awaited: 0,
+                deadline_max: now + return_grace.max(limits::RETURN_GRACE_MAX),
+            });
+            replayed.awaited += awaited;
+        }
+    }
+
+    /// A session that is up in the same incarnation was never down: a cluster that restarted from
+    /// an older table did not know it yet.
+    pub(super) fn cancel_for_live_sessions(&mut self, table: &Table) {
+        self.deadlines
             .retain(|&(node, incarnation), _| table.session(node) != Some(incarnation));
     }
 
-    /// When the next one ends.
-    pub(in crate::data) fn next_timeout(&self) -> Option<Instant> {
-        self.until.values().copied().min()
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        self.deadlines.values().copied().min()
     }
 
-    fn take_over(&mut self, now: Instant) -> Vec<Session> {
-        let mut over = Vec::new();
-        self.until.retain(|&session, until| {
-            let is_over = *until <= now;
-            over.extend(is_over.then_some(session));
-            !is_over
-        });
-        over
+    pub(super) fn take_expired(&mut self, now: Instant) -> Vec<SessionIncarnation> {
+        let expired = self
+            .deadlines
+            .extract_if(.., |_, deadline| *deadline <= now);
+        expired.map(|(session, _)| session).collect()
     }
 
-    /// So many more publishers await their clients from here on.
-    fn await_clients(&mut self, now: Instant, grace: Duration, publishers: usize) {
-        if publishers == 0 {
-            return;
-        }
-        self.begin(session_of(Holder::NOBODY), now + grace);
-        let until_max = now + grace.max(limits::RETURN_GRACE_MAX);
-        let returning = self.returning.get_or_insert(Returning {
-            awaited: 0,
-            until_max,
-        });
-        returning.awaited += publishers;
-    }
-
-    /// The clients' grace is over: whether they are awaited for longer, as most of them are missing. That is rather the network's fault.
-    fn is_prolonged(&mut self, now: Instant, grace: Duration, missing: usize) -> Option<Report> {
-        let Returning { awaited, until_max } = self.returning?;
-        let are_many = awaited >= limits::RETURNING_FEW && missing * 2 > awaited;
-        if !are_many || now >= until_max {
+    /// Extends the grace period of replayed publishers if most are missing, which points to a
+    /// network fault.
+    fn try_extend(&mut self, now: Instant, grace: Duration, missing: usize) -> Option<Report> {
+        let ReplayedGrace {
+            awaited,
+            deadline_max,
+        } = self.replayed?;
+        let is_most_missing = awaited >= limits::RETURNING_FEW && missing * 2 > awaited;
+        if !is_most_missing || now >= deadline_max {
             return None;
         }
-        let until = (now + grace).min(until_max);
-        self.begin(session_of(Holder::NOBODY), until);
+        self.start(session_of(Holder::NOBODY), (now + grace).min(deadline_max));
         Some(Report::ReturnExtended { missing, awaited })
     }
 }
 
-impl Data {
-    /// The same shard, in which nobody goes because a grace is over while this is on.
-    #[must_use]
-    pub fn holding_graces(self, graces_are_held: bool) -> Self {
-        Self {
-            graces_are_held,
-            ..self
-        }
-    }
+/// Removes the publishers whose grace period has ended.
+pub(in crate::data) struct GraceHandler<'a, T> {
+    pub(in crate::data) writer: ShardWriter<'a, T>,
+    /// The slots in which this shard is the complete owner.
+    pub(in crate::data) slots: &'a [Slot],
+}
 
-    /// Sessions of the last table that are not in this one: what they claim stays for a grace, and they are told nothing any more.
-    pub(in crate::data) fn on_sessions_gone(&mut self, now: Instant, former: &Table) {
-        let Some(cluster) = &mut self.cluster else {
-            return;
-        };
-        let table = &cluster.table;
-        cluster.graces.end_for_living(table);
-        let sessions = former.sessions().iter();
-        let gone = sessions.filter(|it| table.session(it.node) != Some(it.incarnation));
-        let gone: Vec<Session> = gone.map(|it| (it.node, it.incarnation)).collect();
-        for &(node, incarnation) in &gone {
-            let until = now + limits::GRACE;
-            cluster.graces.begin((node, incarnation), until);
-            self.datums.each_mut(|datum| datum.remove_interest_of(node));
+impl<T: Topology> GraceHandler<'_, T> {
+    /// Removes the claims of the `expired` sessions.
+    pub(in crate::data) fn on_expired(
+        &mut self,
+        now: Now,
+        mut expired: Vec<SessionIncarnation>,
+        out: &mut Vec<Effect>,
+    ) {
+        let replayed = session_of(Holder::NOBODY);
+        if expired.contains(&replayed) {
+            out.push(Effect::Report(self.expire_replayed(now)));
+            expired.retain(|session| *session != replayed);
         }
-    }
-
-    /// What sessions claim that were down before this node took the slot over stays for a grace from here on.
-    pub(in crate::data) fn begin_graces_in(&mut self, now: Instant, slot: Slot) {
-        let Some(cluster) = &mut self.cluster else {
-            return;
-        };
-        let (mut silent, mut awaited) = (BTreeSet::new(), 0);
-        for data_info_id in self.datums.of_slot(slot) {
-            let datum = self.datums.get(&data_info_id);
-            awaited += datum.map_or(0, |datum| datum.awaiting as usize);
-            let claims = datum.into_iter().flat_map(Datum::claims);
-            silent.extend(claims.map(|claim| session_of(claim.holder)));
-        }
-        silent.retain(|&(node, incarnation)| cluster.table.session(node) != Some(incarnation));
-        silent.remove(&session_of(Holder::NOBODY));
-        for session in silent {
-            cluster.graces.begin(session, now + limits::GRACE);
-        }
-        let grace = self.return_grace;
-        cluster.graces.await_clients(now, grace, awaited);
-    }
-
-    /// What sessions that are down had claimed goes when their grace is over.
-    pub(in crate::data) fn end_graces(&mut self, now: Now, out: &mut Vec<Effect>) {
-        let Some(cluster) = self.cluster.as_mut().filter(|_| !self.graces_are_held) else {
-            return;
-        };
-        let mut over = cluster.graces.take_over(now.monotonic);
-        if over.is_empty() {
-            return;
-        }
-        let nobody = session_of(Holder::NOBODY);
-        let slots: Vec<_> = cluster.table.count().slots().collect();
-        let slots = slots.into_iter().filter(|&slot| self.may_remove_in(slot));
-        let slots: Vec<_> = slots.collect();
-        if over.contains(&nobody) && self.end_return(now, &slots, out) {
-            over.retain(|session| *session != nobody);
-        }
-        for slot in slots {
-            let is_over = |holder: Holder| over.contains(&session_of(holder));
-            for (data_info_id, register_id, removal) in self.claims_in(slot, is_over, false) {
-                self.on_remove(now, data_info_id, register_id, &removal);
+        for &slot in self.slots {
+            let is_expired = |holder: Holder| expired.contains(&session_of(holder));
+            let removals = self
+                .writer
+                .state
+                .datums
+                .removals_in(slot, is_expired, false);
+            for (data_info_id, register_id, removal) in removals {
+                self.writer.remove(now, data_info_id, register_id, &removal);
             }
         }
     }
 
-    /// Whoever has not come back to these slots is gone, if the grace does not go on. True if nothing more is to be done about them.
-    fn end_return(&mut self, now: Now, slots: &[Slot], out: &mut Vec<Effect>) -> bool {
-        let mut missing: Vec<(DataInfoId, Vec<RegisterId>)> = Vec::new();
-        for data_info_id in slots.iter().flat_map(|&slot| self.datums.of_slot(slot)) {
-            let datum = self.datums.get(&data_info_id);
+    /// Removes the replayed publishers that have not come back, or extends their grace period.
+    fn expire_replayed(&mut self, now: Now) -> Report {
+        let state = &mut *self.writer.state;
+        let mut missing = Vec::new();
+        for data_info_id in self.slots.iter().flat_map(|&it| state.datums.of_slot(it)) {
+            let datum = state.datums.get(&data_info_id);
             let awaited = datum.into_iter().flat_map(Datum::awaited);
             let awaited: Vec<_> = awaited.map(|it| it.register_id.clone()).collect();
             if !awaited.is_empty() {
                 missing.push((data_info_id, awaited));
             }
         }
-        let Some(cluster) = &mut self.cluster else {
-            return true;
-        };
         let removed = missing.iter().map(|(_, awaited)| awaited.len()).sum();
-        let graces = &mut cluster.graces;
-        if let Some(report) = graces.is_prolonged(now.monotonic, self.return_grace, removed) {
-            out.push(Effect::Report(report));
-            return true;
+        let grace = state.retention.return_grace;
+        let graces = &mut state.retention.cluster_graces;
+        if let Some(report) = graces.try_extend(now.monotonic, grace, removed) {
+            return report;
         }
-        let awaited = graces.returning.take().map_or(removed, |it| it.awaited);
-        for (data_info_id, gone) in missing {
-            self.take_all_out(now, &data_info_id, gone);
+        let awaited = graces.replayed.take().map_or(removed, |it| it.awaited);
+        for (data_info_id, register_ids) in missing {
+            self.writer
+                .restart()
+                .remove_all(now, &data_info_id, register_ids);
         }
-        out.push(Effect::Report(Report::ReturnOver { removed, awaited }));
-        true
-    }
-
-    /// Whether this shard says who publishes a service.
-    pub(in crate::data) fn may_remove(&self, data_info_id: &DataInfoId) -> bool {
-        let slot = self.slot_of(data_info_id);
-        slot.is_none_or(|slot| self.may_remove_in(slot))
-    }
-
-    fn may_remove_in(&self, slot: Slot) -> bool {
-        self.cluster.as_ref().is_some_and(|cluster| {
-            let is_here = cluster.place.core_of(slot) == cluster.place.me.core;
-            is_here && cluster.owned(slot).is_some_and(Ownership::is_complete)
-        })
+        Report::ReturnOver { removed, awaited }
     }
 }

@@ -1,94 +1,113 @@
-//! What looks like many deaths at once is most often a cut: the clients are on their way back.
+//! Delays mass removals. Many connections closing at once usually mean a network fault, and the
+//! clients are about to reconnect.
 //!
-//! If ends of connections would leave a list fewer than half of what it showed lately, the rest of them is held: shown, until the interval that
-//! began with the first is over, and then gone in one change. A client that is back meanwhile, anywhere, has a claim of its own.
+//! If closed connections would leave a list with fewer than half of its recent publishers, further
+//! removals are held: the publishers stay listed until the interval that began with the first hold
+//! ends, and are then removed in one change. A client that reconnects meanwhile, to any node, has
+//! a claim of its own and stays.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::cluster::exchange::Removal;
 use crate::limits;
 use crate::machine::{Instant, Now};
 use crate::model::names::{DataInfoId, RegisterId};
+use crate::stats::Stats;
 
-use crate::data::Data;
+use crate::data::ShardWriter;
+use crate::data::datum::Datum;
+use crate::data::topology::Topology;
 
-impl Data {
-    /// The same shard, which holds publishers for so long.
-    #[must_use]
-    pub fn protecting(self, protect: Duration) -> Self {
-        Self { protect, ..self }
+/// The holds of one shard.
+#[derive(Debug, Default)]
+pub(in crate::data) struct ListProtection {
+    /// How long a hold lasts. Zero turns the protection off.
+    interval: Duration,
+    /// Datums with held publishers, by the end of the hold.
+    holds: BTreeSet<(Instant, DataInfoId)>,
+}
+
+impl ListProtection {
+    pub(in crate::data) fn set_interval(&mut self, interval: Duration) {
+        self.interval = interval;
     }
 
-    /// Whether the publisher that is to be removed is held instead; if it is the first of its datum, the interval begins.
-    pub(in crate::data) fn must_hold(
+    /// Returns whether the publisher is held instead of removed. The first held publisher of a
+    /// datum starts the interval.
+    pub(in crate::data) fn try_hold(
         &mut self,
         now: Instant,
         data_info_id: &DataInfoId,
+        datum: &mut Datum,
         register_id: &RegisterId,
         removal: &Removal,
+        stats: &mut Stats,
     ) -> bool {
-        if self.protect.is_zero() || !removal.may_return || removal.successor.is_some() {
+        if self.interval.is_zero() || !removal.may_return || removal.successor.is_some() {
             return false;
         }
-        let Some(datum) = self.datums.get_mut(data_info_id) else {
-            return false;
-        };
         if !datum.would_lose(register_id, removal.holder) {
             return false;
         }
-        let shown = datum.publishers().len();
-        let (at, peak) = datum.peak;
-        if now.since(at) > self.protect || shown > peak {
-            datum.peak = (now, shown);
+        let listed = datum.publishers().len();
+        let (peak_at, peak) = datum.peak;
+        if now.since(peak_at) > self.interval || listed > peak {
+            datum.peak = (now, listed);
         }
         if datum.held_until().is_some() {
             return true;
         }
-        let left = shown - 1;
-        if left * 2 >= datum.peak.1 {
+        if (listed - 1) * 2 >= datum.peak.1 {
             return false;
         }
-        let until = now + self.protect;
-        datum.hold_until(until);
-        self.holds.insert((until, data_info_id.clone()));
-        self.stats.lists_protected += 1;
+        self.start_hold(now, data_info_id, datum);
+        stats.lists_protected += 1;
         true
     }
 
-    /// Ends the holds that are over: who is not back is gone.
-    pub(in crate::data) fn end_holds(&mut self, now: Now) {
-        for _ in 0..limits::SERVICES_SETTLED_PER_TURN {
-            let Some((until, data_info_id)) = self.holds.pop_first() else {
-                return;
-            };
-            if until > now.monotonic {
-                self.holds.insert((until, data_info_id));
-                return;
-            }
-            let Some(datum) = self.datums.get_mut(&data_info_id) else {
-                continue;
-            };
-            if datum.held_until() == Some(until) {
-                let contested = datum.contested();
-                for shift in datum.end_holds() {
-                    self.on_shift(now, &data_info_id, shift);
-                }
-                for register_id in contested {
-                    self.touch(&data_info_id, Some(&register_id));
-                }
-                self.rest(now.monotonic, &data_info_id);
-            }
-        }
+    /// Keeps the held publishers of a datum listed for a full interval from `now`.
+    pub(in crate::data) fn start_hold(
+        &mut self,
+        now: Instant,
+        data_info_id: &DataInfoId,
+        datum: &mut Datum,
+    ) {
+        let deadline = now + self.interval;
+        datum.hold_until(deadline);
+        self.holds.insert((deadline, data_info_id.clone()));
     }
 
-    /// What the last owner held is held for an interval of this one's.
-    pub(in crate::data) fn hold_anew(&mut self, now: Instant, data_info_id: &DataInfoId) {
-        let until = now + self.protect;
-        if let Some(datum) = self.datums.get_mut(data_info_id)
-            && datum.is_held()
-        {
-            datum.hold_until(until);
-            self.holds.insert((until, data_info_id.clone()));
+    pub(in crate::data) fn next_timeout(&self) -> Option<Instant> {
+        self.holds.first().map(|&(deadline, _)| deadline)
+    }
+
+    fn pop_expired(&mut self, now: Instant) -> Option<(Instant, DataInfoId)> {
+        self.next_timeout().filter(|&deadline| deadline <= now)?;
+        self.holds.pop_first()
+    }
+}
+
+/// Ends the expired holds, which removes the publishers that have not come back.
+pub(in crate::data) fn end_holds(writer: &mut ShardWriter<'_, impl Topology>, now: Now) {
+    for _ in 0..limits::SERVICES_SETTLED_PER_TURN {
+        let Some((deadline, data_info_id)) = writer.state.protection.pop_expired(now.monotonic)
+        else {
+            return;
+        };
+        let datum = writer.state.datums.get_mut(&data_info_id);
+        let Some(datum) = datum.filter(|datum| datum.held_until() == Some(deadline)) else {
+            continue;
+        };
+        let contested = datum.contested();
+        for change in datum.end_holds() {
+            writer.commit(now, &data_info_id, change);
         }
+        for register_id in contested {
+            writer
+                .topology
+                .mark_dirty(&data_info_id, Some(&register_id));
+        }
+        writer.state.release_if_unused(now.monotonic, &data_info_id);
     }
 }

@@ -46,9 +46,10 @@ impl Disk {
                 self.is_full || self.bytes() + bytes.len() > self.capacity
             }
         };
-        let needs_none = match self.is_strict {
-            true => matches!(operation, Operation::Remove { .. }),
-            false => is_small || matches!(operation, Operation::Remove { .. }),
+        let needs_none = if self.is_strict {
+            matches!(operation, Operation::Remove { .. })
+        } else {
+            is_small || matches!(operation, Operation::Remove { .. })
         };
         if is_full && !needs_none {
             let said = "no space left".to_owned();

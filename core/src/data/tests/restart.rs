@@ -146,10 +146,7 @@ fn versions_grow_over_a_kill_and_a_power_cut_though_the_clock_goes_back_an_hour(
     for power in [false, true] {
         let last = node.version("s");
         node.now.wall_ms -= 3_600_000;
-        node = match power {
-            false => node.kill(),
-            true => node.cut_power(),
-        };
+        node = if power { node.cut_power() } else { node.kill() };
         node.put("s", publisher("b", 1, 1, if power { "two" } else { "one" }));
         node.settle();
         assert!(node.version("s") > last);
@@ -170,7 +167,7 @@ fn after_a_long_rest_versions_stay_below_what_is_reserved() {
     let given = node.version("s");
     let node = node.cut_power();
 
-    assert!(node.data.versions.highest() > given);
+    assert!(node.data.state.versions.highest() > given);
 }
 
 #[test]

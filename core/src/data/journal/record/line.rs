@@ -130,9 +130,10 @@ impl<'a, F: FnMut(Record<'_>)> Visitor<'a> for Lines<'_, 'a, F> {
             (self.found)(record);
             is_empty = false;
         }
-        match is_empty {
-            true => Err(A::Error::invalid_length(0, &self)),
-            false => Ok(()),
+        if is_empty {
+            Err(A::Error::invalid_length(0, &self))
+        } else {
+            Ok(())
         }
     }
 }

@@ -1,7 +1,5 @@
 //! What stands at the head of a segment: whose it is, and the salt of its checksums.
 
-use std::fmt;
-
 /// `RLCLSEG` and a byte that no text has.
 const MAGIC: [u8; 8] = *b"RLCLSEG\x97";
 /// The format that this build writes, and the only one it reads.
@@ -38,18 +36,27 @@ pub struct Expected {
 }
 
 /// Why a file is not read as a segment.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderError {
     /// It does not begin as one.
+    #[error("not a journal segment")]
     NotASegment,
     /// It begins as one, and the checksum of the header is wrong.
+    #[error("the segment header is damaged")]
     Damaged,
     /// A build that writes in another form wrote it.
+    #[error(
+        "the segment has format {format}, and this version reads format {FORMAT}: run the version that wrote it, or move the \
+         journal away to start without it"
+    )]
     OtherFormat {
         /// Its format.
         format: u16,
     },
     /// It belongs to another cluster.
+    #[error(
+        "the segment belongs to cluster {cluster:016x}, not {expected:016x}: give this node its own data directory"
+    )]
     Foreign {
         /// Whose it is.
         cluster: u64,
@@ -57,6 +64,9 @@ pub enum HeaderError {
         expected: u64,
     },
     /// It was written under another name, or into another directory.
+    #[error(
+        "the file was written as segment {segment} of core {shard} and has been renamed or copied: put it back or move it away"
+    )]
     Misplaced {
         /// Which core wrote it.
         shard: u16,
@@ -132,30 +142,6 @@ fn part<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
         .first_chunk()
         .expect("every field lies within a header")
 }
-
-impl fmt::Display for HeaderError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotASegment => f.write_str("not a journal segment"),
-            Self::Damaged => f.write_str("the segment header is damaged"),
-            Self::OtherFormat { format } => write!(
-                f,
-                "the segment has format {format}, and this version reads format {FORMAT}: run the version that wrote it, or move the \
-                 journal away to start without it"
-            ),
-            Self::Foreign { cluster, expected } => write!(
-                f,
-                "the segment belongs to cluster {cluster:016x}, not {expected:016x}: give this node its own data directory"
-            ),
-            Self::Misplaced { shard, segment } => write!(
-                f,
-                "the file was written as segment {segment} of core {shard} and has been renamed or copied: put it back or move it away"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for HeaderError {}
 
 #[cfg(test)]
 mod tests {

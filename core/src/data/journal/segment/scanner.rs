@@ -321,9 +321,10 @@ fn fragment(
     let kind = Kind::from_byte(kind).ok_or(Why::Fragment)?;
     let len = 3 + usize::from(u16::from_le_bytes([low, high]));
     // Beyond the end of a file, or beyond that of a block, which none is.
-    let beyond = match is_last_block {
-        true => Why::End,
-        false => Why::Fragment,
+    let beyond = if is_last_block {
+        Why::End
+    } else {
+        Why::Fragment
     };
     let sealed = sealed.get(..len).ok_or(beyond)?;
     if fragment_crc(salt, sequence, sealed).to_le_bytes() != *crc {

@@ -473,9 +473,10 @@ fn hit_in_place(
             vec![hit]
         }
         _ => {
-            let (one, other) = match one.start < other.start {
-                true => (one, other),
-                false => (other, one),
+            let (one, other) = if one.start < other.start {
+                (one, other)
+            } else {
+                (other, one)
             };
             let both = one.start..other.end;
             let swapped = [other.clone(), one.end..other.start, one];

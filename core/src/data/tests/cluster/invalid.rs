@@ -63,7 +63,7 @@ fn a_service_from_another_slot_is_not_stored() {
     nodes.deliver();
 
     assert!(nodes.data(A).datum(&other).is_none());
-    assert_eq!(nodes.data(A).stats.dropped_stale_message, 2);
+    assert_eq!(nodes.data(A).state.stats.dropped_stale_message, 2);
     assert!(nodes.data(B).datum(&other).is_none());
 }
 

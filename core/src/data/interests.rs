@@ -1,0 +1,79 @@
+//! Handles a session's interest in a service: it gets the current list, then a notice per change.
+
+use crate::machine::{Instant, Now};
+use crate::model::names::{DataInfoId, Member};
+
+use super::outbox::PendingInterest;
+use super::topology::Topology;
+use super::{Effect, ShardWriter};
+
+/// Subscribes sessions to datums and unsubscribes them.
+pub(super) struct InterestHandler<'a, T> {
+    writer: ShardWriter<'a, T>,
+}
+
+impl<'a, T: Topology> InterestHandler<'a, T> {
+    pub(super) fn new(writer: ShardWriter<'a, T>) -> Self {
+        Self { writer }
+    }
+
+    /// Answers at once, unless the owner is incomplete, the list is withheld, or its version is
+    /// not in the journal yet.
+    pub(super) fn on_interest(
+        &mut self,
+        now: Now,
+        interest: PendingInterest,
+        out: &mut Vec<Effect>,
+    ) {
+        let (writer, have) = (&mut self.writer, interest.have);
+        if have > writer.state.versions.highest() {
+            // The session saw an earlier incarnation of this shard. New versions must be higher.
+            writer.state.versions.raise(have);
+        }
+        let Some(interest) = writer.topology.defer_interest(interest) else {
+            return;
+        };
+        let data_info_id = &interest.data_info_id;
+        let datum = writer.state.datums.get_or_insert(data_info_id);
+        if let Some(grace) = writer.state.retention.restart_grace_mut()
+            && grace.withholds(datum)
+        {
+            return grace.withhold_answer(interest.session, interest.data_info_id, have);
+        }
+        if have > datum.version() && (!datum.was_never_published() || T::IS_CLUSTER) {
+            // Subscribers hold a higher version, so the list needs one above it. The exception is
+            // a service unknown to a single node, which may have lost it.
+            writer.renew(now, data_info_id);
+        }
+        writer.restart().renew_if_uncertain(now, data_info_id);
+        let state = &mut *writer.state;
+        let datum = state.datums.get(data_info_id);
+        if !datum.is_some_and(|datum| state.journal.lets_through(datum.version())) {
+            state.outbox.interests.push(interest);
+        } else if let Some(response) = interest.answer(&mut state.datums) {
+            writer.topology.route(response, out);
+        }
+    }
+
+    pub(super) fn on_no_interest(
+        &mut self,
+        now: Instant,
+        session: Member,
+        data_info_id: &DataInfoId,
+    ) {
+        let state = &mut *self.writer.state;
+        let pending = &mut state.outbox.interests;
+        pending.retain(|interest| !interest.matches(session, data_info_id));
+        if let Some(grace) = state.retention.restart_grace_mut() {
+            grace.no_answer(session, data_info_id);
+        }
+        self.writer.topology.cancel_interest(session, data_info_id);
+        let Some(datum) = state.datums.get_mut(data_info_id) else {
+            return;
+        };
+        datum.remove_interest(session);
+        if !datum.has_interest() {
+            state.release_if_unused(now, data_info_id);
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Notices and responses that wait for the journal, so that no session sees a version that a crash
+//! could lose.
+
+use std::collections::VecDeque;
+
+use crate::cluster::slots::{Slot, Table};
+use crate::model::names::{DataInfoId, Member};
+use crate::model::version::DatumVersion;
+
+use super::Effect;
+use super::datums::DatumStore;
+
+/// What a shard has yet to send to sessions.
+#[derive(Debug, Default)]
+pub(super) struct Outbox {
+    /// Datums changed since their last notice, each once, in the order of their first change.
+    pub(super) changed: VecDeque<DataInfoId>,
+    /// Requests for datums whose last change is not written yet.
+    pub(super) interests: Vec<PendingInterest>,
+    /// Messages that may be sent once the journal write in flight completes.
+    pub(super) gated: Vec<Effect>,
+}
+
+/// A session's request for a list, not answered yet.
+#[derive(Debug)]
+pub(super) struct PendingInterest {
+    pub(super) session: Member,
+    pub(super) data_info_id: DataInfoId,
+    /// The version that the session has.
+    pub(super) have: DatumVersion,
+}
+
+impl Outbox {
+    /// Whether a notice or a response has yet to be built.
+    pub(super) fn has_pending(&self) -> bool {
+        !self.changed.is_empty() || !self.interests.is_empty()
+    }
+
+    /// Builds the responses to all pending requests. They wait for the next journal write.
+    pub(super) fn answer_interests(&mut self, datums: &mut DatumStore) {
+        for interest in std::mem::take(&mut self.interests) {
+            self.gated.extend(interest.answer(datums));
+        }
+    }
+
+    /// Discards everything about the services of a slot.
+    pub(super) fn discard_slot(&mut self, slot: Slot, table: &Table) {
+        let is_in_slot = |id: &DataInfoId| table.slot_of(id) == slot;
+        self.changed.retain(|id| !is_in_slot(id));
+        self.interests.retain(|it| !is_in_slot(&it.data_info_id));
+        self.gated.retain(|effect| match effect {
+            Effect::ToSession { message, .. } => !message.data_info_id().is_some_and(is_in_slot),
+            _ => true,
+        });
+    }
+}
+
+impl PendingInterest {
+    pub(super) fn matches(&self, session: Member, data_info_id: &DataInfoId) -> bool {
+        self.session == session && self.data_info_id == *data_info_id
+    }
+
+    /// Subscribes the session to the datum and returns the response, unless the datum is gone.
+    pub(super) fn answer(self, datums: &mut DatumStore) -> Option<Effect> {
+        let session = self.session;
+        let datum = datums.get_mut(&self.data_info_id)?;
+        datum.add_interest(session);
+        let message = datum.answer_interest(self.data_info_id, self.have);
+        Some(Effect::ToSession { session, message })
+    }
+}

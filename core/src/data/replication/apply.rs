@@ -1,0 +1,109 @@
+//! The replica's side of replication: writes the owner's state into the datums and the journal.
+//! Unlike the write path of an owner, it issues no version and notifies no session.
+
+use std::collections::BTreeMap;
+
+use crate::cluster::replication::Step;
+use crate::cluster::slots::Slot;
+use crate::machine::Instant;
+use crate::model::names::DataInfoId;
+
+use crate::data::ShardState;
+use crate::data::datum::Datum;
+
+/// Overwrites datums with state from another node.
+pub(super) struct ReplicaWriter<'a> {
+    state: &'a mut ShardState,
+}
+
+impl<'a> ReplicaWriter<'a> {
+    pub(super) fn new(state: &'a mut ShardState) -> Self {
+        Self { state }
+    }
+
+    /// Sets the version of a service and, if the step has one, the state of a registration.
+    pub(super) fn apply(&mut self, now: Instant, step: Step) {
+        let (state, id, version) = (&mut *self.state, &step.data_info_id, step.version);
+        state.versions.raise(version);
+        let datum = state.datums.get_or_insert(id);
+        // An empty service may never get a publisher record. If it were unknown after a restart,
+        // it would get a version that subscribers ignore.
+        if datum.publishers().is_empty() && version > datum.version() {
+            state.journal.renewed(id, version);
+        }
+        datum.follow(version);
+        if let Some(registration) = step.registration {
+            let register_id = registration.register_id;
+            let (old, new) = datum.paste_claims(&register_id, registration.claims);
+            state.stored.replace(old.as_deref(), new.as_deref());
+            if let Some(new) = new.as_ref().filter(|it| it.awaits_client()) {
+                state.retention.add_awaited(new, &mut state.capacity);
+            }
+            if let Some(old) = old.as_ref().filter(|it| it.awaits_client()) {
+                state.retention.remove_awaited(old, &mut state.capacity);
+            }
+            match (old, new) {
+                (old, Some(new)) => state.journal.put(id, &new, old.as_deref(), version),
+                (Some(old), None) => state.journal.removed(id, &old, version),
+                (None, None) => {}
+            }
+            if let Some(tombstone) = registration.tombstone {
+                state.tombstones.bury(now, id, &register_id, tombstone);
+            }
+        }
+        state.schedule_expiry(now, id);
+    }
+
+    /// Replaces the contents of a slot with a snapshot.
+    ///
+    /// The journal records puts and removals rather than a reset, so that a torn write loses no
+    /// publisher that stays. A service is reset first only if its version goes back, which can
+    /// happen if this node owned it.
+    pub(super) fn replace_slot(&mut self, now: Instant, slot: Slot, steps: Vec<Step>) {
+        let version_of = |step: &Step| (step.data_info_id.clone(), step.version);
+        let versions: BTreeMap<_, _> = steps.iter().map(version_of).collect();
+        let mut continued = Vec::new();
+        for (data_info_id, old) in self.take_slot(slot) {
+            match versions.get(&data_info_id) {
+                Some(&version) if version >= old.version() => continued.push((data_info_id, old)),
+                _ => self.state.journal.forgotten(&data_info_id),
+            }
+        }
+        steps.into_iter().for_each(|step| self.apply(now, step));
+        for (data_info_id, old) in continued {
+            let new = self.state.datums.get_or_insert(&data_info_id);
+            let listed = old.publishers().iter().map(|it| &it.register_id);
+            for removed in listed.filter(|id| new.find(id).is_none()) {
+                self.state
+                    .journal
+                    .gone(&data_info_id, removed, new.version());
+            }
+        }
+    }
+
+    /// Drops the datums of a slot from memory and from the journal.
+    pub(super) fn drop_slot(&mut self, slot: Slot) {
+        for (data_info_id, _) in self.take_slot(slot) {
+            self.state.journal.forgotten(&data_info_id);
+        }
+    }
+
+    /// Takes the datums of a slot out of the shard. Their journal records stay.
+    fn take_slot(&mut self, slot: Slot) -> Vec<(DataInfoId, Datum)> {
+        let state = &mut *self.state;
+        let mut taken = Vec::new();
+        for data_info_id in state.datums.of_slot(slot) {
+            state.cancel_expiry(&data_info_id);
+            let Some(datum) = state.datums.remove(&data_info_id) else {
+                continue;
+            };
+            state.stored.take(datum.publishers());
+            state.retention.remove_datum(&datum, &mut state.capacity);
+            for publisher in datum.publishers().iter() {
+                state.journal.discount(&data_info_id, publisher);
+            }
+            taken.push((data_info_id, datum));
+        }
+        taken
+    }
+}

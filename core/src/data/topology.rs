@@ -1,0 +1,126 @@
+//! The points at which the write path of a cluster differs from that of a single node.
+//!
+//! A single node owns every service, is always complete and waits for no replica, so its
+//! implementation compiles to nothing.
+
+use crate::cluster::exchange::ToSession;
+use crate::cluster::slots::Slot;
+use crate::model::names::{DataInfoId, Member, RegisterId};
+
+use super::Effect;
+use super::outbox::PendingInterest;
+
+/// What the write path needs to know about ownership and replicas.
+pub(super) trait Topology {
+    const IS_CLUSTER: bool;
+
+    /// The slot of a service. A single node has no slots.
+    fn slot_of(&self, data_info_id: &DataInfoId) -> Option<Slot>;
+
+    /// The ownership epoch under which a service changes, if this node owns its slot.
+    fn epoch_of(&self, data_info_id: &DataInfoId) -> Option<u64>;
+
+    /// Whether this shard may serve the list of a service that belongs to its core.
+    fn is_complete(&self, data_info_id: &DataInfoId) -> bool;
+
+    /// Whether the service belongs to this core, and this shard decides who publishes it.
+    fn may_remove(&self, data_info_id: &DataInfoId) -> bool;
+
+    /// Whether the list may lack updates, because this node was not the first replica and its
+    /// takeover is in progress.
+    fn may_be_outdated(&self, data_info_id: &DataInfoId) -> bool;
+
+    /// Marks a registration, or with `None` the version of a service, for replication at the end
+    /// of the turn.
+    fn mark_dirty(&mut self, data_info_id: &DataInfoId, register_id: Option<&RegisterId>);
+
+    /// Queues a request until the owner is complete. Returns the request if it need not wait.
+    fn defer_interest(&mut self, interest: PendingInterest) -> Option<PendingInterest>;
+
+    /// Drops a request queued by `defer_interest`.
+    fn cancel_interest(&mut self, session: Member, data_info_id: &DataInfoId);
+
+    /// Defers a notice while an earlier notice of its slot waits for a replica, so that later
+    /// changes merge into it. Returns whether it did.
+    fn defer_notice(&mut self, data_info_id: &DataInfoId) -> bool;
+
+    /// Sends a message to a session once the slot's next owner has the changes that it reveals.
+    fn send(
+        &mut self,
+        slot: Option<Slot>,
+        session: Member,
+        message: ToSession,
+        out: &mut Vec<Effect>,
+    );
+
+    /// Emits an effect. A message about a service goes through `send`.
+    fn route(&mut self, effect: Effect, out: &mut Vec<Effect>) {
+        match effect {
+            Effect::ToSession { session, message } => {
+                let slot = message.data_info_id().and_then(|id| self.slot_of(id));
+                self.send(slot, session, message, out);
+            }
+            effect => out.push(effect),
+        }
+    }
+
+    /// Drains `effects` through `route`.
+    fn route_all(&mut self, effects: &mut Vec<Effect>, out: &mut Vec<Effect>) {
+        for effect in std::mem::take(effects) {
+            self.route(effect, out);
+        }
+    }
+}
+
+/// The topology of a single node.
+pub(super) struct Standalone;
+
+impl Topology for Standalone {
+    const IS_CLUSTER: bool = false;
+
+    fn slot_of(&self, _: &DataInfoId) -> Option<Slot> {
+        None
+    }
+
+    fn epoch_of(&self, _: &DataInfoId) -> Option<u64> {
+        None
+    }
+
+    fn is_complete(&self, _: &DataInfoId) -> bool {
+        true
+    }
+
+    fn may_remove(&self, _: &DataInfoId) -> bool {
+        true
+    }
+
+    fn may_be_outdated(&self, _: &DataInfoId) -> bool {
+        false
+    }
+
+    fn mark_dirty(&mut self, _: &DataInfoId, _: Option<&RegisterId>) {}
+
+    fn defer_interest(&mut self, interest: PendingInterest) -> Option<PendingInterest> {
+        Some(interest)
+    }
+
+    fn cancel_interest(&mut self, _: Member, _: &DataInfoId) {}
+
+    fn defer_notice(&mut self, _: &DataInfoId) -> bool {
+        false
+    }
+
+    fn send(
+        &mut self,
+        _: Option<Slot>,
+        session: Member,
+        message: ToSession,
+        out: &mut Vec<Effect>,
+    ) {
+        out.push(Effect::ToSession { session, message });
+    }
+
+    fn route_all(&mut self, effects: &mut Vec<Effect>, out: &mut Vec<Effect>) {
+        out.append(effects);
+    }
+}
