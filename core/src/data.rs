@@ -33,6 +33,7 @@ use std::time::Duration;
 
 use crate::cluster::exchange::{Denial, Removal, ToData, ToSession};
 use crate::cluster::peer_message::Parcel;
+pub use crate::cluster::slots::OwnerReport;
 use crate::cluster::slots::Table;
 use crate::machine::{Instant, Machine, Now};
 use crate::model::clients::Clients;
@@ -52,11 +53,11 @@ use interests::InterestHandler;
 use journal::replay::ReplayedService;
 use journal::{Journal, Lane, Operation};
 use lately::Lately;
-use outbox::{Outbox, PendingInterest};
+use outbox::{PendingInterest, SessionOutbox};
 use replication::Replicator;
 pub use replication::cluster::Place;
 use replication::cluster::ShardCluster;
-pub use report::{OwnerReport, Report};
+pub use report::Report;
 use retention::Retention;
 use retention::emptied::Emptied;
 use retention::protection::{self, ListProtection};
@@ -108,7 +109,7 @@ struct ShardState {
     datums: DatumStore,
     versions: VersionClock,
     recent_changes: Lately,
-    outbox: Outbox,
+    outbox: SessionOutbox,
     tombstones: Tombstones,
     empty_datums: Emptied,
     protection: ListProtection,
@@ -127,7 +128,7 @@ impl Data {
             datums: DatumStore::new(seed),
             versions: VersionClock::new(floor, 0),
             recent_changes: Lately::default(),
-            outbox: Outbox::default(),
+            outbox: SessionOutbox::default(),
             tombstones: Tombstones::new(seed),
             empty_datums: Emptied::default(),
             protection: ListProtection::default(),

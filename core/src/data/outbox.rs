@@ -12,7 +12,7 @@ use super::datums::DatumStore;
 
 /// What a shard has yet to send to sessions.
 #[derive(Debug, Default)]
-pub(super) struct Outbox {
+pub(super) struct SessionOutbox {
     /// Datums changed since their last notice, each once, in the order of their first change.
     pub(super) changed: VecDeque<DataInfoId>,
     /// Requests for datums whose last change is not written yet.
@@ -30,7 +30,7 @@ pub(super) struct PendingInterest {
     pub(super) have: DatumVersion,
 }
 
-impl Outbox {
+impl SessionOutbox {
     /// Whether a notice or a response has yet to be built.
     pub(super) fn has_pending(&self) -> bool {
         !self.changed.is_empty() || !self.interests.is_empty()

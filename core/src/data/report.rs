@@ -1,6 +1,4 @@
-//! What a data shard reports to the operator and to meta.
-
-use crate::cluster::slots::{Complete, Level};
+//! What a data shard reports to the operator.
 
 /// A change in the shard's health that an operator should know about.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,13 +21,4 @@ pub enum Report {
         /// The number of publishers awaited at the start.
         awaited: usize,
     },
-}
-
-/// A slot owner's report to meta. It is repeated until a table reflects it or makes it obsolete.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OwnerReport {
-    /// The owner has all data of the slot, so the slot may be moved again.
-    Complete(Complete),
-    /// A learner is in sync and the owner waits for it, so it may become the first replica.
-    Level(Level),
 }

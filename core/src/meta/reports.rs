@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::cluster::slots::OwnerReport;
 use crate::cluster::slots::{Change, Complete, Level, Slot, Table};
-use crate::data::OwnerReport;
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::NodeId;

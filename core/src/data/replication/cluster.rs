@@ -106,7 +106,7 @@ impl ShardCluster {
     /// The number of messages to sessions that wait for a replica.
     pub(in crate::data) fn unreplicated_count(&self) -> usize {
         let owned = self.roles.iter().filter_map(|it| it.owned.as_ref());
-        owned.map(Ownership::waiting).sum()
+        owned.map(Ownership::unreplicated_count).sum()
     }
 
     /// When replication, a takeover or a grace period next has work.
@@ -193,7 +193,9 @@ impl ShardCluster {
 
     /// Queues a snapshot of the slot for each node. It is urgent if a message waits for a replica.
     pub(super) fn queue_snapshots(&mut self, slot: Slot, nodes: impl IntoIterator<Item = NodeId>) {
-        let is_urgent = self.owned(slot).is_some_and(|owned| owned.waiting() > 0);
+        let is_urgent = self
+            .owned(slot)
+            .is_some_and(|owned| owned.unreplicated_count() > 0);
         for node in nodes {
             self.backlog.add(node, slot, is_urgent);
         }

@@ -106,7 +106,7 @@ pub(super) struct Stream {
 
 impl Ownership {
     /// How much is said once the first replica has what it is about.
-    pub(super) fn waiting(&self) -> usize {
+    pub(super) fn unreplicated_count(&self) -> usize {
         self.waiting.len()
     }
 

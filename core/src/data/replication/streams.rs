@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use crate::cluster::peer_message::Content;
 use crate::cluster::replication::{CopiedRegistration, Lost, Position, Step, ToReplica};
-use crate::cluster::slots::{Counter, Slot};
+use crate::cluster::slots::{Counter, OwnerReport, Slot};
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{DataInfoId, NodeId, RegisterId};
@@ -16,7 +16,6 @@ use super::cluster::ShardCluster;
 use super::ownership::{Ownership, Stream};
 use crate::data::datum::Datum;
 use crate::data::datums::DatumStore;
-use crate::data::report::OwnerReport;
 use crate::data::{Effect, ShardState};
 
 /// Sends the replication streams of a shard. It only reads the datums.

@@ -8,7 +8,7 @@ use crate::cluster::exchange::ToData;
 use crate::cluster::peer_message::Content;
 use crate::cluster::replication::Position;
 use crate::cluster::resync::{Declare, Shown};
-use crate::cluster::slots::{Complete, Epoch, Slot};
+use crate::cluster::slots::{Complete, Epoch, OwnerReport, Slot};
 use crate::limits;
 use crate::machine::Now;
 use crate::model::names::{Member, NodeId};
@@ -19,7 +19,6 @@ use super::digests::DigestChecker;
 use super::ownership::{Mode, Ownership, Said};
 use super::reconcile::Reconciler;
 use super::streams::StreamSender;
-use crate::data::report::OwnerReport;
 use crate::data::{Effect, ShardState, ShardWriter};
 
 /// Moves the slots of a shard through the phases of ownership.
