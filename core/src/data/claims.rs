@@ -1,7 +1,9 @@
-//! Who claims one registration id, and whose claim is shown.
+//! The claims of sessions to one registration id, and the choice of the one that is listed.
 //!
-//! Each session has at most one claim, and its word on that is final. All are kept: order only decides which is shown, so that a client that moves
-//! is safe whatever the clocks of nodes and client say. Its new claim is there before the old one goes, and takes its place in the same change.
+//! Each session has at most one claim, and only its latest counts. All claims are kept, and
+//! precedence only decides which is listed. A client that moves to another node is therefore safe
+//! whatever the clocks of the nodes and the client show: its new claim exists before the old one is
+//! removed, and replaces it in the same change.
 
 use std::sync::Arc;
 
@@ -9,13 +11,13 @@ use crate::cluster::exchange::Removal;
 use crate::cluster::replication::CopiedClaim;
 use crate::model::publisher::{Holder, Order, Publisher};
 
-/// What one session says of a registration id.
+/// One session's registration under an id.
 #[derive(Debug)]
 pub(super) struct Claim {
     publisher: Arc<Publisher>,
-    /// What was removed is newer: it is kept unseen while its session declares it.
+    /// A newer removal exists, so this claim stays hidden for as long as its session holds it.
     is_forbidden: bool,
-    /// Its connection ended, and its client may be on its way back.
+    /// The connection has closed, and the client may be reconnecting.
     pub(super) is_held: bool,
 }
 
@@ -32,7 +34,7 @@ impl Claim {
         self.publisher.holder.is_of_same_session(holder)
     }
 
-    /// A claim as it was copied.
+    /// Converts a replicated claim.
     pub(super) fn pasted(copied: CopiedClaim) -> Self {
         Self {
             publisher: copied.publisher,
@@ -63,23 +65,23 @@ impl Claims {
         self.0.push(claim);
     }
 
-    /// What is claimed.
+    /// The publishers of all claims.
     pub(super) fn publishers(&self) -> impl Iterator<Item = &Arc<Publisher>> {
         self.0.iter().map(|claim| &claim.publisher)
     }
 
-    /// What sessions claim: all but what is held.
+    /// The publishers of the claims that are not held.
     pub(super) fn declared(&self) -> impl Iterator<Item = &Arc<Publisher>> {
         let declared = self.0.iter().filter(|claim| !claim.is_held);
         declared.map(|claim| &claim.publisher)
     }
 
-    /// What all of them would take in a push.
+    /// The size that all claims would have in a push.
     pub(super) fn pushed_bytes(&self) -> usize {
         self.publishers().map(|it| it.pushed_bytes()).sum()
     }
 
-    /// All of them for a copy.
+    /// All claims, for a replica.
     pub(super) fn copy(&self) -> impl Iterator<Item = CopiedClaim> {
         self.0.iter().map(|claim| CopiedClaim {
             publisher: Arc::clone(&claim.publisher),
@@ -88,14 +90,15 @@ impl Claims {
         })
     }
 
-    /// Something newer was removed.
+    /// Hides the claims that are older than the tombstone.
     pub(super) fn forbid(&mut self, tombstone: Order) {
         for claim in &mut self.0 {
             claim.is_forbidden |= tombstone.forbids_version_of(claim.publisher.order);
         }
     }
 
-    /// A session declares a publisher, whatever it declared before. Gives what forbids that it is shown.
+    /// Adds a session's claim, replacing its previous one. Returns the tombstone that hides it, if
+    /// one does.
     pub(super) fn put(
         &mut self,
         publisher: Arc<Publisher>,
@@ -109,13 +112,14 @@ impl Claims {
             {
                 own.is_forbidden
             }
-            // What takes the place of a claim of its session that counts did not arrive late.
+            // A claim that replaces an active claim of the same session is not a delayed message.
             Some(own) if own.counts() => {
                 tombstone.is_some_and(|tombstone| tombstone.forbids_version_of(order))
             }
             _ => tombstone.is_some_and(|tombstone| tombstone.forbids_late(order)),
         };
-        // Who is back is newer than who is awaited, though its client may count from one again. What a former life of its node said is said anew.
+        // A returning client supersedes an awaited publisher, even if its version restarted at one.
+        // It also supersedes the claims of earlier incarnations of its node.
         self.0.retain(|claim| {
             let holder = claim.publisher.holder;
             !claim.awaits_client() && !holder.is_of_same_node(publisher.holder)
@@ -128,7 +132,8 @@ impl Claims {
         tombstone.filter(|_| is_forbidden)
     }
 
-    /// A session takes its claim back, or has it held. Gives what forbids that its successor is shown.
+    /// Removes or holds a session's claim. Returns the tombstone that hides its successor, if one
+    /// does.
     pub(super) fn remove(
         &mut self,
         removal: &Removal,
@@ -138,7 +143,8 @@ impl Claims {
         let own = self.take(removal.holder);
         let counted = own.as_ref().is_some_and(Claim::counts);
         self.forbid(tombstone);
-        // Nobody will take back what awaits its client; so the word of whoever unregisters it counts for it too.
+        // No session will remove an awaited publisher, so an unregistration from any session
+        // applies to it too.
         let version = tombstone
             .version
             .saturating_add(i64::from(!removal.may_return));
@@ -149,7 +155,8 @@ impl Claims {
                 .extend(own.filter(|_| is_held).map(|own| Claim { is_held, ..own }));
             return None;
         };
-        // A session that was declared gone and lives anew may have declared it before it says this again.
+        // A session that was declared dead and took a new incarnation may have resynced the
+        // successor before it resends this removal.
         let declared = self.take(successor.holder);
         let is_forbidden = if counted || declared.is_some_and(|it| it.counts()) {
             tombstone.forbids_version_of(successor.order)
@@ -164,18 +171,18 @@ impl Claims {
         Some(tombstone).filter(|_| is_forbidden)
     }
 
-    /// Whoever was held is not any more.
+    /// Removes the held claims.
     pub(super) fn end_holds(&mut self) {
         self.0.retain(|claim| !claim.is_held);
     }
 
-    /// Whether one is left to be shown without this session's.
+    /// Whether another session has a claim that could be listed.
     pub(super) fn has_other_than(&self, holder: Holder) -> bool {
         let mut others = self.0.iter().filter(|claim| !claim.is_of(holder));
         others.any(|other| !other.is_forbidden)
     }
 
-    /// Takes out the one that is to be shown. One that is held is shown only if there is no other.
+    /// Takes out the claim to list. A held claim wins only if there is no other.
     pub(super) fn elect(&mut self) -> Option<Claim> {
         let claims = self.0.iter().enumerate();
         let (place, _) =

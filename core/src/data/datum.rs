@@ -1,4 +1,5 @@
-//! All publishers of one dataInfoId at one version, who wants to hear of changes, and what they were not told yet.
+//! A datum: the publishers of one dataInfoId at one version, the sessions interested in it, and the
+//! changes that they have not been sent yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,48 +17,48 @@ use super::claims::{Claim, Claims};
 use super::previous_processes::FormerLives;
 use super::room::Room;
 
-/// The truth about one service.
+/// The authoritative state of one service.
 #[derive(Debug)]
 pub struct Datum {
     version: DatumVersion,
-    /// The version of the last notice, or of the time when one would have been if anybody were interested.
+    /// The version of the last notice. It advances even if no session is interested.
     notified: DatumVersion,
     publishers: Publishers,
-    /// Nothing while nobody is interested.
+    /// `None` while no session is interested.
     audience: Option<Box<Audience>>,
-    /// It is empty and may be forgotten then.
+    /// When this empty datum may be dropped.
     pub(super) kept_until: Option<Instant>,
-    /// How many of its publishers await their client since a restart.
+    /// The number of publishers that await their client after a restart.
     pub(super) awaiting: u32,
-    /// It had such, and none is left.
+    /// The datum had awaited publishers, and none is left.
     pub(super) is_whole_again: bool,
-    /// The longest that the list was when connections ended lately, and when that was.
+    /// The time and length of the longest list seen at a recent connection close.
     pub(super) peak: (Instant, usize),
-    /// What few datums have.
+    /// State that few datums need, boxed to keep the others small.
     rare: Option<Box<Rare>>,
 }
 
-/// Who wants to hear of changes, and what they were not told yet.
+/// The interested sessions, and the changes that they have not been sent yet.
 #[derive(Debug)]
 struct Audience {
     interested: Vec<Member>,
-    /// What happened between `changes_from` and the version.
+    /// The changes between `changes_from` and the current version.
     changes: Vec<Change>,
     changes_from: DatumVersion,
 }
 
-/// What few datums have.
+/// State that few datums need.
 #[derive(Debug, Default)]
 struct Rare {
-    /// Claims that are not shown, of ids that have such.
+    /// The claims that are not listed, for the ids that have any.
     unseen: BTreeMap<RegisterId, Claims>,
-    /// What all those would take in a push.
+    /// The size that all hidden claims would have in a push.
     unseen_bytes: usize,
-    /// Ids whose connection ended, and which are shown until the hold ends.
+    /// Ids whose connection has closed, and which stay listed until the hold ends.
     held: BTreeSet<RegisterId>,
-    /// When all that is held goes.
+    /// When all held publishers are removed.
     held_until: Option<Instant>,
-    /// Where awaited publishers are found by what they publish.
+    /// An index of the awaited publishers by content.
     former_lives: Option<FormerLives>,
 }
 
@@ -74,22 +75,22 @@ impl Rare {
     }
 }
 
-/// What a change of claims means for those who see the list.
+/// The effect of a change of claims on the list that subscribers see.
 #[derive(Debug)]
 pub(super) enum Shift {
-    /// Nothing: what is shown stays.
+    /// The list is unchanged.
     Unseen,
-    /// Only who holds it is different from what there was: nobody needs to be told.
+    /// The publisher was replaced by one that looks the same, so no notice is needed.
     HolderMoved {
         was: Arc<Publisher>,
         is: Arc<Publisher>,
     },
-    /// Subscribers must see it, in the place of what there was.
+    /// A publisher was added or changed.
     Shown {
         was: Option<Arc<Publisher>>,
         is: Arc<Publisher>,
     },
-    /// It is there no more.
+    /// A publisher was removed.
     Gone { was: Arc<Publisher> },
 }
 
@@ -110,23 +111,24 @@ impl Default for Datum {
 }
 
 impl Datum {
-    /// Its version; `NOTHING_KNOWN` until the first publisher.
+    /// The current version. Before the first publisher, it is the version of an unknown service.
     pub fn version(&self) -> DatumVersion {
         self.version
     }
 
-    /// Who publishes it.
+    /// The listed publishers.
     pub fn publishers(&self) -> &Publishers {
         &self.publishers
     }
 
-    /// One of its publishers.
+    /// The listed publisher with this id.
     pub fn find(&self, register_id: &RegisterId) -> Option<&Publisher> {
         self.publishers.find(register_id).map(Arc::as_ref)
     }
 
-    /// Whether there is room for what this publisher adds. What takes a place that was its own, or that of its former life, adds only what it
-    /// is longer. What is claimed and not shown counts too, as it may be shown without anybody asking.
+    /// Checks that the publisher fits. One that replaces its own registration, or that of its
+    /// previous process, needs room only for its growth. Hidden claims count too, because they can
+    /// become listed without another check.
     pub(super) fn check_room(&mut self, publisher: &Publisher, room: &Room) -> Result<(), Bound> {
         let zones = self.publishers.zones().len();
         if zones >= limits::ZONES_PER_DATUM_MAX && self.publishers.zone(&publisher.zone).is_none() {
@@ -156,7 +158,7 @@ impl Datum {
         }
     }
 
-    /// What the longest took in a push that this publisher takes the place of, if there is one.
+    /// The push size of the largest claim that this publisher replaces, if there is one.
     fn former_bytes(&mut self, publisher: &Publisher) -> Option<usize> {
         let register_id = &publisher.register_id;
         let unseen = self
@@ -173,7 +175,8 @@ impl Datum {
         former_life.map(|_| publisher.pushed_bytes())
     }
 
-    /// A session declares a publisher. Gives what of that subscribers see, and the removal that forbids to show it.
+    /// Adds a session's claim. Returns the effect on the list, and the tombstone that hides the
+    /// claim, if one does.
     pub(super) fn put(
         &mut self,
         publisher: Arc<Publisher>,
@@ -209,7 +212,8 @@ impl Datum {
         (shift, None)
     }
 
-    /// A session takes its claim back; it is held, if so it is said. Gives what forbids that its successor is shown, too.
+    /// Removes a session's claim, or holds it if `is_held`. Returns the effect on the list, and the
+    /// tombstone that hides the successor, if one does.
     pub(super) fn remove(
         &mut self,
         register_id: &RegisterId,
@@ -230,12 +234,12 @@ impl Datum {
         (shift, refused)
     }
 
-    /// Something newer was removed elsewhere.
+    /// Hides the claims that are older than a removal handled elsewhere.
     pub(super) fn forbid(&mut self, register_id: &RegisterId, tombstone: Order) -> Shift {
         self.settle(register_id, |claims| claims.forbid(tombstone))
     }
 
-    /// Whether a session claims exactly this already.
+    /// Whether exactly this claim exists and is not held.
     pub(super) fn has_claim(&self, publisher: &Publisher) -> bool {
         let rare = self.rare.as_ref();
         let unseen = rare.and_then(|rare| rare.unseen.get(&publisher.register_id));
@@ -249,7 +253,7 @@ impl Datum {
         !is_held && claims.any(|claim| **claim == *publisher)
     }
 
-    /// What is claimed, shown or not.
+    /// All claims, listed or hidden.
     pub(super) fn claims(&self) -> impl Iterator<Item = &Arc<Publisher>> {
         let unseen = self.rare.iter().flat_map(|rare| rare.unseen.values());
         self.publishers
@@ -257,7 +261,8 @@ impl Datum {
             .chain(unseen.flat_map(Claims::publishers))
     }
 
-    /// What sessions claim, shown or not: all but what is held because its connection ended.
+    /// The claims that sessions still hold, listed or hidden: all but those held after their
+    /// connection closed.
     pub(super) fn declared_claims(&self) -> impl Iterator<Item = &Arc<Publisher>> {
         let rare = self.rare.as_ref();
         let is_held = move |id: &RegisterId| rare.is_some_and(|rare| rare.held.contains(id));
@@ -267,12 +272,12 @@ impl Datum {
         shown.chain(unseen.flat_map(Claims::declared))
     }
 
-    /// The ids that are claimed; some come twice.
+    /// The claimed ids, possibly with duplicates.
     pub(super) fn register_ids(&self) -> Vec<RegisterId> {
         self.claims().map(|it| it.register_id.clone()).collect()
     }
 
-    /// All claims to an id, for a copy.
+    /// All claims to an id, for a replica.
     pub(super) fn copy_claims(&self, register_id: &RegisterId) -> Vec<CopiedClaim> {
         let rare = self.rare.as_ref();
         let unseen = rare.and_then(|rare| rare.unseen.get(register_id));
@@ -285,7 +290,8 @@ impl Datum {
         shown.into_iter().chain(unseen).collect()
     }
 
-    /// Makes the claims to an id those that were copied: what was shown of it, and what is.
+    /// Replaces the claims to an id with replicated ones. Returns the listed publisher before and
+    /// after.
     pub(super) fn paste_claims(
         &mut self,
         register_id: &RegisterId,
@@ -319,32 +325,32 @@ impl Datum {
         (was, is)
     }
 
-    /// As a copy, has the version of its owner.
+    /// Takes the owner's version on a replica, without a notice.
     pub(super) fn follow(&mut self, version: DatumVersion) {
         self.version = version;
         self.notified = version;
     }
 
-    /// Another node tells of it from here on.
+    /// Drops the interested sessions and pending changes, because this ownership has ended.
     pub(super) fn fall_silent(&mut self) {
         self.audience = None;
         self.notified = self.version;
     }
 
-    /// Ids that somebody claims or holds without that it is plain who: those that the end of a hold may change.
+    /// The ids with hidden or held claims. The end of a hold can change only these.
     pub(super) fn contested(&self) -> Vec<RegisterId> {
         let rare = self.rare.iter();
         rare.flat_map(|rare| rare.unseen.keys().chain(&rare.held).cloned())
             .collect()
     }
 
-    /// Whether some of it is held.
+    /// Whether any listed publisher is held.
     pub(super) fn is_held(&self) -> bool {
         let rare = self.rare.as_ref();
         rare.is_some_and(|rare| !rare.held.is_empty())
     }
 
-    /// Whether the list would lack this id if the session's claim to it went.
+    /// Whether removing this session's claim would remove the id from the list.
     pub(super) fn would_lose(&self, register_id: &RegisterId, holder: Holder) -> bool {
         let shown = self.find(register_id);
         let unseen = self
@@ -355,7 +361,7 @@ impl Datum {
             && unseen.is_none_or(|unseen| !unseen.has_other_than(holder))
     }
 
-    /// All that is held goes then.
+    /// When the held publishers are removed.
     pub(super) fn held_until(&self) -> Option<Instant> {
         self.rare.as_ref().and_then(|rare| rare.held_until)
     }
@@ -364,7 +370,7 @@ impl Datum {
         self.rare().held_until = Some(until);
     }
 
-    /// What was held goes, unless somebody else claims it.
+    /// Removes all held claims. An id stays listed if another session claims it.
     pub(super) fn end_holds(&mut self) -> Vec<Shift> {
         let Some(rare) = &mut self.rare else {
             return Vec::new();
@@ -382,7 +388,8 @@ impl Datum {
         shifts
     }
 
-    /// Takes out the awaited publisher that this one, which registers under another id, was before.
+    /// Removes the awaited publisher that the previous process of this client registered under
+    /// another id.
     pub(super) fn take_former_life(&mut self, publisher: &Publisher) -> Shift {
         let former = self.find_former_life(publisher);
         former.map_or(Shift::Unseen, |former| self.take_out(&former))
@@ -399,7 +406,7 @@ impl Datum {
         former
     }
 
-    /// Nobody is awaited any more.
+    /// Drops the index of awaited publishers, once none is left.
     pub(super) fn forget_former_lives(&mut self) {
         if let Some(rare) = &mut self.rare {
             rare.former_lives = None;
@@ -407,7 +414,7 @@ impl Datum {
         self.drop_rare_if_empty();
     }
 
-    /// Takes a publisher out that nobody else claims.
+    /// Removes a publisher that no other session claims.
     pub(super) fn take_out(&mut self, register_id: &RegisterId) -> Shift {
         match self.publishers.remove(register_id) {
             Some(was) => self.note_gone(was),
@@ -415,7 +422,7 @@ impl Datum {
         }
     }
 
-    /// Whether some claim is kept that is not shown.
+    /// Whether any claim is hidden.
     fn has_unseen(&self) -> bool {
         self.rare
             .as_ref()
@@ -440,14 +447,14 @@ impl Datum {
         rare.keep_unseen(register_id, claims);
     }
 
-    /// Whether there are claims to this id that are not shown, or what is shown is held.
+    /// Whether this id has hidden claims, or its listed publisher is held.
     fn is_contested(&self, register_id: &RegisterId) -> bool {
         self.rare.as_ref().is_some_and(|rare| {
             rare.unseen.contains_key(register_id) || rare.held.contains(register_id)
         })
     }
 
-    /// Changes the claims to an id, and shows the one that is to be shown then.
+    /// Edits the claims to an id, and lists the one that wins afterwards.
     fn settle(&mut self, register_id: &RegisterId, change: impl FnOnce(&mut Claims)) -> Shift {
         let was = self.publishers.find(register_id).cloned();
         let mut claims = Claims::default();
@@ -498,14 +505,14 @@ impl Datum {
         Shift::Gone { was }
     }
 
-    /// Keeps a change for those who want to hear of it.
+    /// Records a change for the next notice, if any session is interested.
     fn note(&mut self, change: impl FnOnce() -> Change) {
         if let Some(audience) = &mut self.audience {
             audience.changes.push(change());
         }
     }
 
-    /// A datum as it was before a restart: all its publishers await their clients.
+    /// A datum replayed from the journal. All its publishers await their clients.
     pub(super) fn replayed(version: DatumVersion, publishers: Vec<Arc<Publisher>>) -> Self {
         Self {
             version,
@@ -521,7 +528,7 @@ impl Datum {
         self.publishers.iter().filter(|it| it.awaits_client())
     }
 
-    /// Takes the next version; true if this is the first change since the last notice.
+    /// Sets the next version. Returns true for the first change since the last notice.
     pub(super) fn advance(&mut self, version: DatumVersion) -> bool {
         let first = self.version == self.notified;
         self.version = version;
@@ -529,7 +536,7 @@ impl Datum {
     }
 
     pub(super) fn add_interest(&mut self, session: Member) {
-        // The first is told the whole list, and what changes from here on.
+        // The first session gets the whole list, so only later changes need to be recorded.
         let audience = self.audience.get_or_insert_with(|| {
             Box::new(Audience {
                 interested: Vec::with_capacity(1),
@@ -550,7 +557,7 @@ impl Datum {
         });
     }
 
-    /// No core of this node is told anything any more.
+    /// Unsubscribes all session cores of a node.
     pub(super) fn remove_interest_of(&mut self, node: NodeId) {
         self.audience.take_if(|audience| {
             let interested = &mut audience.interested;
@@ -567,7 +574,7 @@ impl Datum {
         self.version == DatumVersion::NOTHING_KNOWN
     }
 
-    /// Whether nobody publishes it, claims to, or wants to hear of it.
+    /// Whether the datum has no publisher, no hidden claim and no interested session.
     pub(super) fn is_unused(&self) -> bool {
         self.publishers.is_empty() && !self.has_unseen() && !self.has_interest()
     }
@@ -576,8 +583,9 @@ impl Datum {
         self.is_unused() && self.version == self.notified
     }
 
-    /// What a session that holds version `have` must hear. A change that is waiting for its notice is in the answer, and
-    /// the notice that follows starts below it: the session drops what it already has.
+    /// The response to a session that has version `have`. It includes changes whose notice is still
+    /// pending. That notice then starts at a lower version, and the session skips what it already
+    /// has.
     pub(super) fn answer_interest(
         &self,
         data_info_id: DataInfoId,
@@ -597,7 +605,7 @@ impl Datum {
         }
     }
 
-    /// One notice for each interested session, carrying what happened since the last.
+    /// Emits one notice per interested session, with the changes since the last one.
     pub(super) fn notify(&mut self, data_info_id: &DataInfoId, out: &mut Vec<Effect>) {
         self.notified = self.version;
         let Some(audience) = &mut self.audience else {

@@ -1,4 +1,5 @@
-//! The datums of one shard, found by their id and walked in slices: each has a place that it keeps while it lives.
+//! The datums of one shard, with lookup by id and by slot. Each datum keeps its index while it
+//! exists, so a scan can pause and resume.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +18,7 @@ use super::datum::Datum;
 pub(super) struct DatumStore {
     places: Table<DataInfoId, usize>,
     datums: Slab<(DataInfoId, Datum)>,
-    /// Where there are slots to be moved and copied.
+    /// The index by slot. Only a cluster needs it, to move and replicate slots.
     by_slot: Option<Box<BySlot>>,
 }
 
@@ -37,7 +38,7 @@ impl DatumStore {
         }
     }
 
-    /// From here on the datums of one slot are found.
+    /// Builds the index by slot, and maintains it from then on.
     pub(super) fn divide(&mut self, count: SlotCount) {
         let mut by_slot = BySlot {
             count,
@@ -53,13 +54,13 @@ impl DatumStore {
         by_slot.flat_map(|by_slot| by_slot.ids.keys().copied())
     }
 
-    /// The datums of a slot, in order; none where they are not divided.
+    /// The ids of the datums in a slot, in order. Empty without the index by slot.
     pub(super) fn of_slot(&self, slot: Slot) -> Vec<DataInfoId> {
         let ids = self.by_slot.as_ref().and_then(|it| it.ids.get(&slot));
         ids.map_or_else(Vec::new, |ids| ids.iter().cloned().collect())
     }
 
-    /// The same without their ids.
+    /// The datums in a slot, in the order of their ids.
     pub(super) fn in_slot(&self, slot: Slot) -> impl Iterator<Item = &Datum> {
         let ids = self.by_slot.as_ref().and_then(|it| it.ids.get(&slot));
         ids.into_iter().flatten().filter_map(|id| self.get(id))
@@ -88,12 +89,12 @@ impl DatumStore {
         removals
     }
 
-    /// All of them, in no order.
+    /// All datums, in no particular order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&DataInfoId, &Datum)> {
         self.datums.iter().map(|(_, (id, datum))| (id, datum))
     }
 
-    /// Changes all of them, in no order.
+    /// Applies a function to every datum, in no particular order.
     pub(super) fn each_mut(&mut self, mut change: impl FnMut(&mut Datum)) {
         self.datums
             .iter_mut()
@@ -110,19 +111,19 @@ impl DatumStore {
         Some(&mut self.datums[place].1)
     }
 
-    /// The same with its place.
+    /// Like `get_mut`, but also returns the index.
     pub(super) fn find_mut(&mut self, id: &DataInfoId) -> Option<(usize, &mut Datum)> {
         let &place = self.places.get(id)?;
         Some((place, &mut self.datums[place].1))
     }
 
-    /// What is at a place.
+    /// The datum at an index.
     pub(super) fn at(&self, place: usize) -> Option<(&DataInfoId, &Datum)> {
         let held = self.datums.get(place);
         held.map(|(id, datum)| (id, datum))
     }
 
-    /// The datum of this id; an empty one that was never published if there was none.
+    /// The datum with this id. If there is none, inserts an empty one that was never published.
     pub(super) fn get_or_insert(&mut self, id: &DataInfoId) -> &mut Datum {
         let place = match self.places.get(id) {
             Some(&place) => place,
@@ -151,7 +152,8 @@ impl DatumStore {
         self.datums.len()
     }
 
-    /// Each place from this one on, with what is there. As with `next_from`, what stays is met however slowly it is walked.
+    /// Every index from `start` on, with its datum if it has one. Like `next_from`, it visits every
+    /// datum that exists throughout the scan.
     pub(super) fn places_from(
         &self,
         start: u64,
@@ -163,10 +165,10 @@ impl DatumStore {
         })
     }
 
-    /// The first datum at this place or behind it, and its place. Whoever goes on behind it each time meets every datum that
-    /// was there from the first step to the last.
+    /// The first datum at or after this index, with its index. A scan that resumes after each
+    /// result visits every datum that exists throughout the scan.
     pub(super) fn next_from(&self, place: usize) -> Option<(usize, &DataInfoId, &Datum)> {
-        // Places are dense: a slab hands out a freed one before it grows.
+        // Indexes are dense: a slab reuses a free one before it grows.
         let end = self.datums.capacity();
         let (place, (id, datum)) =
             (place..end).find_map(|place| Some((place, self.datums.get(place)?)))?;

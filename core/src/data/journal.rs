@@ -1,14 +1,15 @@
-//! What a shard writes down so that a restart shows nobody a shorter list: each change of its datums, and the versions it may give.
+//! The write-ahead log of a shard, so that no subscriber gets a shorter list after a restart. It
+//! records each change of a datum, and the limit of the versions that the shard may issue.
 //!
 //! ```text
-//! change ──► record in `pending`        one write a turn, while none is under way: what arrives meanwhile goes with the next
-//!            write done ──► pushes      a push shows nothing that a crash could lose; an answer never waits
-//!            sync, every interval       what a power cut could lose; and ceilings, below which versions are given
-//! log > 2 x live ──► snapshot           new segment for changes, all datums in slices, manifest, old segments gone
-//! a disk that fails ──► pushes go on    nothing that is written counts until a fresh snapshot, tried again and again, is complete
+//! change ──► record in `pending`     one write per turn, one in flight; later changes go with the next
+//!            write done ──► pushes   a push reveals nothing that a crash could lose; acks never wait
+//!            fsync per interval      bounds what a power loss can lose; also persists version limits
+//! log > 2 x live ──► snapshot        new segment, all datums in slices, new manifest, old segments removed
+//! disk fails ──► pushes continue     nothing written is valid until a retried snapshot completes
 //! ```
 //!
-//! It decides and encodes; the disk is whoever performs its operations.
+//! The journal only decides and encodes. The caller performs its disk operations.
 
 mod accounts;
 mod background;
@@ -52,27 +53,28 @@ use segment::Header;
 use shelf::Shelf;
 use snapshot::Snapshot;
 
-/// The start of the machine in which a journal was complete that has a gap.
+/// The boot id of a journal that has a gap. It matches no real boot.
 const IN_NO_START: [u8; 16] = [0; 16];
 
 /// The journal of one shard.
 #[derive(Debug)]
 pub struct Journal {
     life: Life,
-    /// The last start of the machine in which nothing was missing.
+    /// The last boot of the machine in which nothing was missing.
     complete_in: [u8; 16],
     gate: Gate,
     ceiling: Ceiling,
-    /// The segment that changes are appended to, unless the disk fails.
+    /// The segment that changes are appended to. `None` before the first one, and after a disk
+    /// failure.
     live: Option<Live>,
-    /// When what is pending is written at the latest.
+    /// The deadline for writing the pending records.
     write_by: Option<Instant>,
     shelf: Shelf,
     accounts: Accounts,
     step: Option<Step>,
     synced_at: Instant,
     snapshot: Option<Snapshot>,
-    /// A snapshot is due whatever the log has come to.
+    /// A snapshot is due regardless of the size of the log.
     wants_snapshot: bool,
     mark: Mark,
     seal: Seal,
@@ -94,7 +96,7 @@ impl Journal {
         Self::new(life, Former::default(), DatumVersion::NOTHING_KNOWN)
     }
 
-    /// A journal that goes on behind what former lives left; `floor` is above all versions they gave.
+    /// Continues the log of earlier incarnations. `floor` is above all versions that they issued.
     pub fn new(life: Life, former: Former, floor: DatumVersion) -> Self {
         let is_off = life.durability == Durability::Off;
         let condition = if is_off {
@@ -131,57 +133,59 @@ impl Journal {
         }
     }
 
-    /// Whether versions may be given: the first are reserved, and if it needs a snapshot, that is complete. A disk that fails is not
-    /// waited for.
+    /// Whether versions may be issued: the first ones are reserved, and any required snapshot is
+    /// complete. A failed disk is not waited for.
     pub fn is_ready(&self) -> bool {
         let is_done = self.snapshot.as_ref().is_none_or(Snapshot::is_ready);
         is_done || self.gate.condition.is_failed()
     }
 
-    /// Whether it lacks nothing that was ever shown. After a loss of power it may, and so do later lives until that is made up for.
+    /// Whether the journal has everything that was ever pushed. After a power loss it may not, and
+    /// this carries over to later incarnations until the shard has recovered.
     pub(super) fn is_complete(&self) -> bool {
         self.complete_in == self.life.boot_id
     }
 
-    /// Whether all that was ever shown is there after a restart.
+    /// Whether everything that was pushed survives a restart.
     pub fn remembers(&self) -> bool {
         self.life.durability != Durability::Off && self.is_complete()
     }
 
-    /// What may have been missing is made up for: the next start need not know.
+    /// Records that the shard has recovered what may have been missing, so the next start is a
+    /// normal one.
     pub(super) fn be_complete(&mut self) {
         self.complete_in = self.life.boot_id;
         self.wants_snapshot = true;
     }
 
-    /// What happened to it since this was asked last.
+    /// Takes the reports since the last call.
     pub fn take_reports(&mut self) -> impl Iterator<Item = Report> {
         std::mem::take(&mut self.reports).into_iter()
     }
 
-    /// Bytes written in this life.
+    /// The bytes written by this process.
     pub fn written_bytes(&self) -> u64 {
         self.written_bytes
     }
 
-    /// Bytes of all its segments.
+    /// The total size of the segments.
     pub fn disk_bytes(&self) -> u64 {
         let snapshot = self.snapshot.as_ref().map_or(0, Snapshot::bytes);
         self.shelf.bytes() + snapshot + self.live.as_ref().map_or(0, Live::len)
     }
 
-    /// What it would take to write down all live publishers.
+    /// The size that a snapshot of all live publishers would have, without delta encoding.
     pub fn live_bytes(&self) -> u64 {
         self.accounts.bytes()
     }
 
-    /// Bytes that no write has taken yet.
+    /// The bytes that no write has taken yet.
     pub fn pending_bytes(&self) -> usize {
         self.live.as_ref().map_or(0, Live::pending_bytes)
     }
 
-    /// From this version on further ones should be reserved. Until then versions may follow the clock; behind it they are counted, as
-    /// half of the reserved ones are left.
+    /// The version at which more should be reserved. Below it, versions may follow the clock. Above
+    /// it they count up by one, because only half of the reserved range is left.
     pub(super) fn renew_at(&self) -> DatumVersion {
         match self.gate.condition {
             Condition::Off | Condition::Failed { .. } => DatumVersion::MAX,
@@ -189,12 +193,12 @@ impl Journal {
         }
     }
 
-    /// Whether pushes may tell of this version.
+    /// Whether this version may be pushed.
     pub(super) fn lets_through(&self, version: DatumVersion) -> bool {
         self.gate.lets_through(version)
     }
 
-    /// Whether a turn's changes may be told.
+    /// Whether the changes of a turn may be sent.
     pub(super) fn is_gate_open(&self) -> bool {
         self.gate.is_open()
     }
@@ -203,7 +207,7 @@ impl Journal {
         self.gate.condition == Condition::Off
     }
 
-    /// A publisher was put, in the place of another or of none.
+    /// Records a publisher that was added or that replaces another.
     #[inline]
     pub(super) fn put(
         &mut self,
@@ -219,8 +223,8 @@ impl Journal {
         self.append(&Entry::put(data_info_id, publisher, version), version);
     }
 
-    /// A publisher is there that nobody needs to be told of: replayed, or one whose holder or application is another. The next snapshot
-    /// tells of it.
+    /// Counts a publisher without writing a record: it was replayed, or only its holder or
+    /// application changed. The next snapshot includes it.
     pub(super) fn put_unseen(
         &mut self,
         data_info_id: &DataInfoId,
@@ -232,7 +236,7 @@ impl Journal {
         }
     }
 
-    /// A publisher is gone.
+    /// Records the removal of a publisher.
     pub(super) fn removed(
         &mut self,
         data_info_id: &DataInfoId,
@@ -243,14 +247,14 @@ impl Journal {
         self.gone(data_info_id, &removed.register_id, version);
     }
 
-    /// A publisher is not among the datums any more; nothing is written of that.
+    /// Stops counting a publisher as live, without writing a record.
     pub(super) fn discount(&mut self, data_info_id: &DataInfoId, publisher: &Publisher) {
         if !self.is_off() {
             self.accounts.remove(data_info_id, publisher);
         }
     }
 
-    /// A publisher that was discounted is not in this version.
+    /// Writes the removal record of a publisher that is not counted any more.
     pub(super) fn gone(
         &mut self,
         data_info_id: &DataInfoId,
@@ -260,12 +264,13 @@ impl Journal {
         self.append(&Entry::removed(data_info_id, register_id, version), version);
     }
 
-    /// Nothing counts that was written of a service so far. That is not to say that it is empty: other nodes have it.
+    /// Voids all earlier records of a service. This does not mean that it is empty: other nodes
+    /// have it.
     pub(super) fn forgotten(&mut self, data_info_id: &DataInfoId) {
         self.renewed(data_info_id, DatumVersion::NOTHING_KNOWN);
     }
 
-    /// A datum has a new version and the publishers it had.
+    /// Records a new version of a datum whose publishers are unchanged.
     pub(super) fn renewed(&mut self, data_info_id: &DataInfoId, version: DatumVersion) {
         self.append(&Entry::empty(data_info_id, version), version);
     }
@@ -281,14 +286,15 @@ impl Journal {
         }
     }
 
-    /// Reserves further versions, unless that is under way.
+    /// Reserves more versions, unless a reservation is pending.
     pub(super) fn reserve(&mut self, reservation: Reservation) {
         if let (Some(live), false) = (&mut self.live, self.ceiling.is_rising()) {
             self.ceiling.raise(reservation, live);
         }
     }
 
-    /// Has the disk do what is to be done: first what pushes wait for. What nobody waits for is written a little later, with more.
+    /// Emits the disk operations that are due, starting with the write that pushes wait for.
+    /// Records that nothing waits for are batched a little longer.
     pub(super) fn work(
         &mut self,
         now: Now,
@@ -308,7 +314,7 @@ impl Journal {
         self.work_in_background(now.monotonic, datums, out);
     }
 
-    /// When to call `work`, if nothing else happens first.
+    /// When to call `poll`, unless an event comes first.
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         let write = match self.gate.turn() {
             Some(_) => None,
@@ -320,7 +326,8 @@ impl Journal {
             .min()
     }
 
-    /// When what is pending is written though nobody waits for it: soon, or at once if it is much or something else needs it.
+    /// When to write pending records that nothing waits for: after a short delay, or at once if
+    /// they are many or other work depends on them.
     fn write_due_at(&self) -> Option<Instant> {
         let live = self.live.as_ref()?;
         if self.seal == Seal::Wanted {
@@ -362,7 +369,7 @@ impl Journal {
         }
     }
 
-    /// The disk has ended an operation; `buffer` had the bytes, and is used again.
+    /// Handles a completed disk operation. `buffer` held the written bytes, and is reused.
     pub(super) fn on_done(
         &mut self,
         now: Now,

@@ -1,4 +1,5 @@
-//! The latest changes of a shard: by them it is told which services change most, without a walk over all and with one store for each change.
+//! A ring buffer of a shard's latest changes. It finds the busiest services without a scan of all
+//! datums, at the cost of one store per change.
 
 use std::collections::BTreeMap;
 
@@ -9,34 +10,34 @@ use crate::model::names::DataInfoId;
 use super::datum::Datum;
 use super::datums::DatumStore;
 
-/// As many as are remembered; the oldest goes first.
+/// The latest changes, up to a limit. A new one overwrites the oldest.
 #[derive(Debug, Default)]
 pub(super) struct Lately {
     changes: Vec<Change>,
-    /// Where the next goes once there are so many.
+    /// The position to overwrite next, once the buffer is full.
     oldest: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Change {
     at: Instant,
-    /// Where the datum was.
+    /// The index of the datum.
     place: u32,
-    /// Tells it from another that has its place later.
+    /// Distinguishes the datum from a later one at the same index.
     mark: u32,
 }
 
-/// A service that changed.
+/// A service that changed recently.
 #[derive(Debug)]
 pub(super) struct Busy<'a> {
     pub(super) id: &'a DataInfoId,
     pub(super) datum: &'a Datum,
-    /// Changes a second.
+    /// Changes per second.
     pub(super) rate: f64,
 }
 
 impl Lately {
-    /// The datum at this place has changed.
+    /// Records a change of the datum at this index.
     pub(super) fn note(&mut self, at: Instant, place: usize, id: &DataInfoId) {
         let place = u32::try_from(place).expect("limits.rs bounds the services of a core");
         let mark = mark(id);
@@ -49,7 +50,8 @@ impl Lately {
         }
     }
 
-    /// What changed, those first that changed most in the last seconds, then those that changed last.
+    /// The changed services, sorted by their number of changes in the last seconds, then by their
+    /// latest change.
     pub(super) fn busiest<'a>(&self, now: Instant, datums: &'a DatumStore) -> Vec<Busy<'a>> {
         let span = self.span(now);
         let mut found = BTreeMap::new();
@@ -70,12 +72,12 @@ impl Lately {
         busy.collect()
     }
 
-    /// By how many seconds it is told how often something changes.
+    /// The length in seconds of the window over which rates are computed.
     fn span(&self, now: Instant) -> f64 {
         let whole = limits::CHANGES_COUNTED_IN.as_secs_f64();
         let is_full = self.changes.len() == limits::CHANGES_REMEMBERED;
         let oldest = self.changes.get(self.oldest).filter(|_| is_full);
-        // Less than a turn of the core tells nothing.
+        // A window shorter than one event loop turn is meaningless.
         oldest.map_or(whole, |oldest| {
             now.since(oldest.at).as_secs_f64().clamp(0.001, whole)
         })
@@ -97,7 +99,7 @@ mod tests {
         DataInfoId::new(name, "", "")
     }
 
-    /// A shard in which these changed, each so many milliseconds after the start.
+    /// A shard in which these services changed, at these milliseconds after the start.
     fn changed(names: impl IntoIterator<Item = (&'static str, u64)>) -> (DatumStore, Lately) {
         let (mut datums, mut lately) = (DatumStore::new(Seed(1)), Lately::default());
         for (name, ms) in names {

@@ -1,4 +1,5 @@
-//! Awaited publishers by what they publish and from where: a process that was started anew has another registration id and the same strings.
+//! An index of awaited publishers by content and origin. A restarted client process registers the
+//! same strings under a new id, and the index finds the entry that it replaces.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -7,7 +8,8 @@ use std::sync::Arc;
 use crate::model::names::{Name, RegisterId};
 use crate::model::publisher::Publisher;
 
-/// The client's address and zone, and a fingerprint of the strings: where all agree the strings are compared.
+/// The client's address and zone, and a fingerprint of the strings. If all match, the strings are
+/// compared.
 type Key = (IpAddr, Name, u32);
 
 /// The awaited publishers of one datum.
@@ -24,7 +26,7 @@ impl FormerLives {
         Self(lives)
     }
 
-    /// One that publishes the same from the same address and is still awaited.
+    /// Finds a publisher with the same content and address that is still awaited.
     pub(super) fn find<'a>(
         &mut self,
         publisher: &Publisher,

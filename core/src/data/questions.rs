@@ -1,4 +1,4 @@
-//! What an owner shard tells about itself, in slices.
+//! Answers admin queries and metrics requests about a data shard. Long results are paginated.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use super::datum::Datum;
 use super::datums::DatumStore;
 
 impl Data {
-    /// The answer to a question about datums; `None` if it is one for the session role.
+    /// Answers a query about datums. Returns `None` for a query that belongs to the session role.
     pub fn answer(&self, query: &Query) -> Option<Answer> {
         let datums = &self.state.datums;
         Some(match query {
@@ -35,7 +35,7 @@ impl Data {
         })
     }
 
-    /// The services that changed most lately, with this in their names.
+    /// The services with the most recent changes, among those whose dataId contains the given text.
     pub fn busiest(&self, now: Instant, named: &str) -> Vec<BusyRow> {
         let busy = self
             .state
@@ -50,14 +50,14 @@ impl Data {
         rows.collect()
     }
 
-    /// Adds what this shard holds.
+    /// Fills in this shard's counts.
     pub fn count(&self, counts: &mut Counts) {
         counts.datums = self.state.datums.len() as u64;
         counts.stored_publishers = self.state.stored.count as u64;
         counts.awaiting_publishers = self.awaiting() as u64;
     }
 
-    /// The counters, with the gauges as they are.
+    /// Refreshes the gauges, and returns all metrics.
     pub fn gauge(&mut self) -> &Stats {
         let state = &mut self.state;
         let stats = &mut state.stats;
@@ -112,7 +112,7 @@ fn publishers_of(datums: &DatumStore, id: &DataInfoId, after: &Cursor) -> Slice<
 
 fn stored_publishers(datums: &DatumStore, of: &Selection, after: &Cursor) -> Slice<HeldPublisher> {
     let (start, _) = after.place();
-    // Only of the datum at which the last slice ended some are told.
+    // Only the datum at which the previous page ended is partly returned already.
     let mut told = told_of(after);
     let mut gathered = Gathered::default();
     for (place, held) in datums.places_from(start) {
@@ -140,7 +140,7 @@ fn datum_row(data_info_id: &DataInfoId, datum: &Datum) -> DatumRow {
     }
 }
 
-/// The last publisher that was told of the datum at which the slice before ended.
+/// The last publisher returned of the datum at which the previous page ended.
 fn told_of(after: &Cursor) -> Option<&(Name, RegisterId)> {
     match after {
         Cursor::Datum { behind, .. } => behind.as_ref(),
@@ -148,7 +148,8 @@ fn told_of(after: &Cursor) -> Option<&(Name, RegisterId)> {
     }
 }
 
-/// Gathers of one datum what is meant and behind `told`. The error says behind which publisher the next slice goes on.
+/// Collects the matching publishers of a datum that follow `resume_after`. If the page fills up,
+/// the error is the publisher after which the next page resumes.
 fn gather(
     id: &DataInfoId,
     datum: &Datum,

@@ -1,17 +1,18 @@
-//! What an owner has room for: how long lists may become, and what the memory of its node holds.
+//! The capacity of an owner: the size limit of a list, and the node's memory budget.
 
 use std::sync::Arc;
 
 use crate::cluster::exchange::Bound;
 use crate::support::budget::Budget;
 
-/// The bounds of an owner, which has none until it is told. What is there when it starts is never too much: only what is added can be.
+/// The limits of an owner. By default there are none. They apply only to additions, so data loaded
+/// at startup is never refused.
 #[derive(Debug)]
 pub(super) struct Room {
-    /// Most bytes that the list of one service may come to in a push.
+    /// The maximum size of one service's list in a push.
     pub(super) list_bytes_max: usize,
     memory: Arc<Budget>,
-    /// What publishers from before the restart took that this shard awaits, and what those take that are left.
+    /// The bytes of all publishers awaited since the restart, and of those still awaited.
     replayed: usize,
     awaited: usize,
 }
@@ -32,14 +33,14 @@ impl Room {
         }
     }
 
-    /// A publisher awaits its client, and takes so much.
+    /// Reserves memory for a publisher that awaits its client.
     pub(super) fn await_back(&mut self, bytes: usize) {
         self.replayed += bytes;
         self.awaited += bytes;
         self.memory.await_back(bytes);
     }
 
-    /// It does no more.
+    /// Releases the reservation of a publisher that is not awaited any more.
     pub(super) fn settle(&mut self, bytes: usize) {
         self.awaited -= bytes;
         self.memory.settle(bytes);
@@ -48,7 +49,7 @@ impl Room {
         }
     }
 
-    /// Whether who is new would take the place of somebody who is awaited.
+    /// Whether a new publisher would take memory that is reserved for awaited ones.
     pub(super) fn is_kept_for_others(&self) -> bool {
         self.memory.is_kept_for_others()
     }

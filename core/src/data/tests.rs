@@ -1,4 +1,4 @@
-//! An owner shard, told what sessions say and asked what it answers; time is a number.
+//! Tests of a data shard: feed it session requests at a simulated time, and check its output.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -61,7 +61,7 @@ impl Shard {
         self.take(out);
     }
 
-    /// Ends the turn and gives what was said in it.
+    /// Ends the turn, and returns the messages sent in it.
     fn turn(&mut self) -> Vec<(Member, ToSession)> {
         let mut out = Vec::new();
         self.data.handle_timeout(self.now, &mut out);
@@ -160,7 +160,7 @@ fn order(version: i64, slot: u32) -> Order {
     }
 }
 
-/// By the connection in this slot, whose stamp is the same number.
+/// A publisher on the connection in `slot`, whose stamp is the same number.
 fn publisher(register_id: &str, version: i64, slot: u32, text: &str) -> Publisher {
     let units: Vec<u16> = text.encode_utf16().collect();
     Publisher {

@@ -1,4 +1,4 @@
-//! How much of what is written is live, and so when writing it anew is worth it.
+//! Tracks how much of the log is live data, to decide when a snapshot is worthwhile.
 
 use crate::data::datums::DatumStore;
 use crate::limits;
@@ -8,17 +8,18 @@ use crate::model::publisher::Publisher;
 use super::record::Entry;
 use super::segment;
 
-/// What all live publishers take as records, each by itself: in a log they are mostly smaller.
+/// The size of all live publishers as standalone records. In a log, delta encoding makes most of
+/// them smaller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Accounts {
     bytes: u64,
     publishers: u64,
-    /// How many records the log has, of whoever is live or not.
+    /// The number of records in the log, live or not.
     records: u64,
 }
 
 impl Accounts {
-    /// Nobody is live, and the log has so many records.
+    /// Starts with no live publisher and a log of `records` records.
     pub(super) fn new(records: u64) -> Self {
         Self {
             records,
@@ -26,17 +27,18 @@ impl Accounts {
         }
     }
 
-    /// The log has one more record.
+    /// Counts an appended record.
     pub(super) fn on_record(&mut self) {
         self.records += 1;
     }
 
-    /// The log begins anew behind a snapshot: whoever is not in the log by now is in that.
+    /// Resets the record count when a snapshot starts a new log. The snapshot holds one record per
+    /// publisher.
     pub(super) fn on_log_begun(&mut self) {
         self.records = self.publishers;
     }
 
-    /// A publisher is there, in the place of another with its id or of none.
+    /// Counts a publisher, which may replace one with the same id.
     #[inline]
     pub(super) fn put(
         &mut self,
@@ -53,7 +55,7 @@ impl Accounts {
         }
     }
 
-    /// A publisher is gone: the very one that was put last.
+    /// Subtracts a publisher. It must be the one that was last put under its id.
     pub(super) fn remove(&mut self, data_info_id: &DataInfoId, publisher: &Publisher) {
         self.bytes -= bytes(data_info_id, publisher);
         self.publishers -= 1;
@@ -63,26 +65,26 @@ impl Accounts {
         self.bytes
     }
 
-    /// Whether a log of so many bytes, one of as many as the node has shards, takes more of the disk, or of the next start's time, than
-    /// it may.
+    /// Whether a log of `bytes` takes too much disk space or replay time. The node's slack is
+    /// divided among its `shards`.
     pub(super) fn is_log_long(self, bytes: u64, shards: u16) -> bool {
         let share = |slack: u64| slack / u64::from(shards);
         bytes > 2 * self.bytes + share(limits::JOURNAL_SLACK_BYTES)
             || self.records > 2 * self.publishers + share(limits::JOURNAL_SLACK_RECORDS)
     }
 
-    /// Whether all publishers are far less to bring to the medium than so many bytes of changes: where publishers change again and again,
-    /// only the last of each has to get there.
+    /// Whether a snapshot is much smaller than `unsynced` bytes of changes. When publishers change
+    /// repeatedly, only the last state of each has to be fsynced.
     pub(super) fn is_rewrite_cheaper(self, unsynced: u64) -> bool {
         unsynced > limits::JOURNAL_REWRITE_RATIO * self.bytes + limits::JOURNAL_REWRITE_BYTES
     }
 
-    /// Whether a log of so many bytes would be far shorter with the live publishers alone.
+    /// Whether a log of `bytes` would be much shorter with only the live publishers.
     pub(super) fn is_mostly_dead(self, bytes: u64) -> bool {
         bytes > self.bytes * 5 / 4
     }
 
-    /// That they are what a count of all comes to, where that is soon counted. Free in a release.
+    /// Runs `check` if the shard is small. Does nothing in release builds.
     pub(super) fn check_if_few(self, datums: &DatumStore) {
         const FEW: usize = 100;
         if cfg!(debug_assertions) && datums.len() <= FEW && self.publishers <= FEW as u64 {
@@ -90,12 +92,12 @@ impl Accounts {
         }
     }
 
-    /// That they are what a count of all comes to. Free in a release.
+    /// Asserts that the totals match a recount. Does nothing in release builds.
     pub(super) fn check(self, datums: &DatumStore) {
         debug_assert_eq!(self, self.recounted(datums), "accounts and a recount");
     }
 
-    /// The same log, with what a count of all publishers comes to.
+    /// The totals from a recount of all publishers, with the same record count.
     fn recounted(self, datums: &DatumStore) -> Self {
         let mut accounts = Self::new(self.records);
         let mut place = 0;
@@ -109,7 +111,7 @@ impl Accounts {
     }
 }
 
-/// What a live publisher takes, under whatever version.
+/// The record size of a live publisher, independent of its version.
 fn bytes(data_info_id: &DataInfoId, publisher: &Publisher) -> u64 {
     (segment::FRAGMENT_HEAD_BYTES + Entry::put_len(data_info_id, publisher)) as u64
 }
@@ -118,7 +120,7 @@ fn bytes(data_info_id: &DataInfoId, publisher: &Publisher) -> u64 {
 mod tests {
     use super::*;
 
-    /// So many live publishers of 100 bytes, in a log without a dead record.
+    /// Live publishers of 100 bytes each, in a log without dead records.
     fn accounts(publishers: u64) -> Accounts {
         Accounts {
             bytes: publishers * 100,

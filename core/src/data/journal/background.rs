@@ -1,31 +1,32 @@
-//! What the disk does that no push waits for: syncs, snapshots, removals, one at a time, the most urgent first.
+//! Schedules the disk work that no push waits for: fsyncs, snapshots and removals. One operation
+//! runs at a time, the most urgent first.
 
 use crate::machine::Instant;
 
 use super::snapshot::Snapshot;
 use super::{DatumStore, Durability, Effect, Failure, File, Journal, Lane, Operation, Seal};
 
-/// The operation that is under way.
+/// The background operation in flight.
 #[derive(Debug)]
 pub(super) enum Step {
     Sync {
         segment: u64,
         end: u64,
     },
-    /// The next step of a snapshot, or of the first segment of a life.
+    /// The next step of a snapshot, or of creating the first segment of this incarnation.
     Snapshot,
-    /// A segment of a former life.
+    /// An fsync of a segment from an earlier incarnation.
     SyncFormer,
-    /// Files that nobody names.
+    /// The removal of segments that no manifest lists.
     Remove,
-    /// The mark of a gap comes, or goes.
+    /// Setting or clearing the gap marker.
     Mark {
         comes: bool,
     },
 }
 
 impl Journal {
-    /// When the next step begins, unless one is under way.
+    /// When the next task is due, unless one is in flight.
     pub(super) fn next_step_at(&self) -> Option<Instant> {
         if self.step.is_some() {
             return None;
@@ -47,7 +48,7 @@ impl Journal {
         self.sync_due_at()
     }
 
-    /// Begins the next step, if one is due and none is under way.
+    /// Starts the next task, if one is due and none is in flight.
     pub(super) fn work_in_background(
         &mut self,
         now: Instant,
@@ -90,7 +91,7 @@ impl Journal {
         out.push(Effect::Disk { lane, operation });
     }
 
-    /// What was under way has ended, in whatever way.
+    /// The task in flight has succeeded or failed.
     pub(super) fn on_step_ended(&mut self, now: Instant, result: Result<(), Failure>) {
         let step = self.step.take();
         let step = step.expect("the background lane ends only what it began");
@@ -113,7 +114,7 @@ impl Journal {
         }
     }
 
-    /// So much of this segment is on the medium.
+    /// The segment is fsynced up to offset `end`.
     pub(super) fn on_synced(&mut self, now: Instant, segment: u64, end: u64) {
         self.synced_at = now;
         let Some(live) = &mut self.live else {
@@ -134,7 +135,7 @@ impl Journal {
     fn sync_due_at(&self) -> Option<Instant> {
         let live = self.live.as_ref()?;
         let Durability::Interval(interval) = self.life.durability else {
-            // Where pushes wait for the sync, it follows the write.
+            // With `Durability::Always`, each write is followed by its own fsync.
             return None;
         };
         let is_sealing = self.seal != Seal::Open;
@@ -154,7 +155,7 @@ impl Journal {
         })
     }
 
-    /// Whether there are files to remove to which nothing is being written.
+    /// Whether there are orphaned segments, and none of them has a write in flight.
     fn may_remove(&self) -> bool {
         let written = self.gate.turn().map(|turn| turn.segment);
         self.shelf.has_removable(written)

@@ -1,20 +1,22 @@
-//! The ceiling of the versions that a shard gives: on the medium before they are given, so that no later life gives one of them again.
+//! The version limit of a shard. It is fsynced before versions below it are issued, so that no
+//! later incarnation issues one of them again.
 
 use crate::model::version::{DatumVersion, Reservation};
 
 use super::live::Live;
 use super::record::Entry;
 
-/// Which versions are reserved.
+/// The reserved versions.
 #[derive(Debug)]
 pub(super) struct Ceiling {
     reserved: Reservation,
-    /// Further ones whose ceiling is not on the medium yet, and the length of the live segment with it.
+    /// A reservation that is not fsynced yet, and the length of the active segment including its
+    /// record.
     rising: Option<(Reservation, u64)>,
 }
 
 impl Ceiling {
-    /// Nothing above `floor` is reserved.
+    /// Starts with nothing reserved above `floor`.
     pub(super) fn new(floor: DatumVersion) -> Self {
         Self {
             reserved: Reservation {
@@ -25,36 +27,36 @@ impl Ceiling {
         }
     }
 
-    /// The highest version that may be given.
+    /// The highest version that may be issued.
     pub(super) fn version(&self) -> DatumVersion {
         self.reserved.ceiling
     }
 
-    /// From this version on further ones should be reserved.
+    /// The version at which more should be reserved.
     pub(super) fn renew_at(&self) -> DatumVersion {
         self.reserved.renew_at
     }
 
-    /// Whether further versions wait for the medium.
+    /// Whether a higher limit waits for an fsync.
     pub(super) fn is_rising(&self) -> bool {
         self.rising.is_some()
     }
 
-    /// Has the live segment say that these versions are reserved.
+    /// Appends a reservation to the active segment.
     pub(super) fn raise(&mut self, reservation: Reservation, live: &mut Live) {
         let version = reservation.ceiling;
         live.append(&Entry::Ceiling { version }, live.newest());
         self.rising = Some((reservation, live.len()));
     }
 
-    /// So much of the live segment is on the medium.
+    /// The active segment is fsynced up to offset `end`.
     pub(super) fn on_synced(&mut self, end: u64) {
         if let Some((reservation, _)) = self.rising.take_if(|(_, at)| *at <= end) {
             self.reserved = reservation;
         }
     }
 
-    /// The live segment does not count: what it says of the ceiling does not either.
+    /// The active segment has failed, so the pending reservation in it is void.
     pub(super) fn on_live_lost(&mut self) {
         self.rising = None;
     }

@@ -1,11 +1,11 @@
-//! How the disk does its work: in time, too late, or not at all.
+//! The health of the journal's disk: healthy, slow or failed.
 
 use std::time::Duration;
 
 use crate::limits;
 use crate::machine::Instant;
 
-/// How the journal does.
+/// The health of a journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Condition {
     Off,
@@ -13,10 +13,10 @@ pub(super) enum Condition {
     Healthy,
     /// Writes take too long: pushes do not wait for them.
     Behind {
-        /// The last write that took too long was noticed then.
+        /// When the last slow write was detected.
         since: Instant,
     },
-    /// Nothing that is written counts until a snapshot is complete.
+    /// Nothing written is valid until a snapshot completes.
     Failed {
         retry_at: Instant,
         pause: Duration,
@@ -25,7 +25,7 @@ pub(super) enum Condition {
 }
 
 impl Condition {
-    /// What is wrong, for whoever asks after the health of the journal.
+    /// Why the journal is degraded, for health checks.
     pub(super) fn trouble(&self) -> Option<String> {
         match self {
             Self::Off | Self::Healthy => None,
@@ -38,7 +38,7 @@ impl Condition {
         matches!(self, Self::Failed { .. })
     }
 
-    /// When a failed disk is tried again.
+    /// When a failed disk is retried.
     pub(super) fn retry_at(&self) -> Option<Instant> {
         match *self {
             Self::Failed { retry_at, .. } => Some(retry_at),
@@ -46,14 +46,14 @@ impl Condition {
         }
     }
 
-    /// A failed disk is tried again at `now` rather than when its pause is over.
+    /// Retries a failed disk at `now` instead of after its backoff.
     pub(super) fn retry_now(&mut self, now: Instant) {
         if let Self::Failed { retry_at, .. } = self {
             *retry_at = now;
         }
     }
 
-    /// The disk fails, for the first time or again: the longer it does, the seldomer it is tried.
+    /// Records a failure. The backoff doubles with each consecutive one, up to a limit.
     pub(super) fn fail(&mut self, now: Instant, error: String) {
         let pause = match self {
             Self::Failed { pause, .. } => (*pause * 2).min(limits::JOURNAL_RETRY_MAX),
@@ -67,7 +67,7 @@ impl Condition {
     }
 }
 
-/// What a disk is called that is only slow.
+/// The message for a slow disk.
 pub(super) fn behind() -> String {
     let bound = limits::JOURNAL_WRITE_MAX.as_millis();
     format!("slow disk: a journal write takes more than {bound} ms")

@@ -1,15 +1,16 @@
-//! What a journal asks of a disk, and what it hears of it.
+//! The interface between the journal and the disk: operations and their results.
 
 use std::fmt;
 
-/// A file of one shard's directory.
+/// A file in one shard's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum File {
-    /// Which segments there are.
+    /// The list of valid segments.
     Manifest,
-    /// It is there while something may have been shown that is in no segment: the next start is as careful as after a loss of power.
+    /// Exists while pushed changes may be missing from the segments. The next start then recovers
+    /// as after a power loss.
     Gap,
-    /// Records.
+    /// A file of records, by its number.
     Segment(u64),
 }
 
@@ -23,51 +24,51 @@ impl fmt::Display for File {
     }
 }
 
-/// What a disk is asked to do.
+/// An operation for the disk to perform.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// Bytes at an offset of a file, which is made if it is not there. Done when the kernel has them.
+    /// Writes bytes at an offset, creating the file if needed. Completes when the kernel has them.
     Write {
-        /// Where.
+        /// The file to write.
         file: File,
-        /// Behind so many bytes.
+        /// The offset in bytes.
         at: u64,
-        /// What.
+        /// The data.
         bytes: Vec<u8>,
     },
-    /// All that was written to the file is on the medium, and so is its name.
+    /// Fsyncs the file and its directory entry.
     Sync {
-        /// Which file.
+        /// The file to sync.
         file: File,
     },
-    /// The whole file at once, on the medium, or as it was before.
+    /// Replaces the whole file, atomically and durably.
     Replace {
-        /// Which file.
+        /// The file to replace.
         file: File,
-        /// What it is from then on.
+        /// The new content.
         bytes: Vec<u8>,
     },
-    /// These are gone. One that is not there is no error.
+    /// Removes files. A missing file is not an error.
     Remove {
-        /// Which files.
+        /// The files to remove.
         files: Vec<File>,
     },
 }
 
-/// Why an operation did not come to its end.
+/// Why a disk operation failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// The disk has no room for it.
+    /// The disk is full.
     pub is_full: bool,
-    /// In words: which file, and what the disk said.
+    /// The file and the operating system's error, as text.
     pub said: String,
 }
 
-/// One operation at a time is under way in each lane; the two know nothing of each other.
+/// Each queue has at most one operation in flight. The two queues are independent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lane {
-    /// What pushes wait for.
+    /// The writes that pushes wait for.
     Turn,
-    /// Syncs, snapshots, manifests.
+    /// Fsyncs, snapshots and manifests.
     Background,
 }

@@ -1,7 +1,9 @@
-//! The gate between a change and whoever is pushed it: shut until the change is written, as nobody may be shown what a crash could lose.
+//! Holds back pushes until their changes are written, so that no subscriber sees what a crash could
+//! lose.
 //!
-//! What changed in a turn goes to the disk in one write. Its pushes wait for that, and what changes meanwhile waits for the next write. A disk
-//! that is slow or fails holds the gate open: pushes go on without it.
+//! The changes of a turn go to the disk in one write. Their pushes wait for it, and changes that
+//! arrive meanwhile wait for the next write. While the disk is slow or has failed, the gate stays
+//! open and pushes do not wait.
 
 use crate::limits;
 use crate::machine::Instant;
@@ -15,15 +17,15 @@ use super::{Failure, Report};
 pub(super) struct Turn {
     pub(super) began: Instant,
     pub(super) segment: u64,
-    /// The segment's length with it.
+    /// The length of the segment after this write.
     pub(super) end: u64,
-    /// The newest version in it.
+    /// The newest version in this write.
     pub(super) through: DatumVersion,
-    /// Its sync is under way too, where pushes wait for that.
+    /// The write is done and its fsync is in flight. Only with `Durability::Always`.
     pub(super) syncs: bool,
 }
 
-/// Which changes may be told.
+/// Decides which changes may be sent to sessions.
 #[derive(Debug)]
 pub(super) struct Gate {
     pub(super) condition: Condition,
@@ -33,7 +35,7 @@ pub(super) struct Gate {
 }
 
 impl Gate {
-    /// A gate through which all versions up to `written` may go.
+    /// Creates a gate that passes all versions up to `written`.
     pub(super) fn new(condition: Condition, written: DatumVersion) -> Self {
         Self {
             condition,
@@ -47,17 +49,17 @@ impl Gate {
         self.condition == Condition::Healthy
     }
 
-    /// Whether a list of this version may be told.
+    /// Whether a list with this version may be sent.
     pub(super) fn lets_through(&self, version: DatumVersion) -> bool {
         !self.is_in_force() || version <= self.written
     }
 
-    /// Whether changes may be told: no write is under way that they would have to wait for as well.
+    /// Whether changes may be sent: pushes wait for no write in flight.
     pub(super) fn is_open(&self) -> bool {
         !self.is_in_force() || self.turn.is_none()
     }
 
-    /// The write that is under way, whether pushes wait for it or not.
+    /// The write in flight, whether or not pushes wait for it.
     pub(super) fn turn(&self) -> Option<&Turn> {
         self.turn.as_ref()
     }
@@ -67,18 +69,18 @@ impl Gate {
         self.written
     }
 
-    /// A write is under way, or its sync.
+    /// A write or its fsync has started.
     pub(super) fn begin(&mut self, turn: Turn) {
         self.turn = Some(turn);
     }
 
-    /// The write that was under way has ended, in whatever way.
+    /// Takes the write in flight, which has succeeded or failed.
     pub(super) fn end(&mut self) -> Turn {
         let turn = self.turn.take();
         turn.expect("the lane of turns ends only what it began")
     }
 
-    /// A write has ended well.
+    /// A write has succeeded.
     pub(super) fn on_written(&mut self, now: Instant, turn: &Turn) {
         self.written = self.written.max(turn.through);
         if let Condition::Behind { since } = &mut self.condition
@@ -88,7 +90,8 @@ impl Gate {
         }
     }
 
-    /// Opens before a write that takes too long, and is in force again once none has for a while.
+    /// Stops enforcing the gate when a write takes too long, and resumes after a period without
+    /// slow writes.
     pub(super) fn notice_delay(&mut self, now: Instant) -> Option<Report> {
         match (&self.condition, &self.turn) {
             (Condition::Healthy, Some(turn))
@@ -105,7 +108,8 @@ impl Gate {
         }
     }
 
-    /// Why a disk counts as failed before which so many bytes wait: only if a write keeps them waiting, as a turn may bring more by itself.
+    /// Returns a failure if too many bytes are `pending` behind a slow write. Size alone is not a
+    /// failure, because a single turn can exceed the limit.
     pub(super) fn notice_stall(&self, now: Instant, pending: usize) -> Option<Failure> {
         let waited = now.since(self.turn?.began);
         let limit = match waited {
@@ -119,7 +123,7 @@ impl Gate {
         })
     }
 
-    /// When `notice_delay` has something to notice, unless a write ends first.
+    /// When `check_latency` has work, unless a write completes first.
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         match (&self.condition, &self.turn) {
             (Condition::Healthy, Some(turn)) => Some(turn.began + limits::JOURNAL_WRITE_MAX),

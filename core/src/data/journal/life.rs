@@ -1,48 +1,52 @@
-//! What a journal is started with: how sure it must be, whose it is, and what former lives have left.
+//! The inputs of a new journal: its durability, its identity, and the log that earlier incarnations
+//! left.
 
 use std::time::Duration;
 
-/// How much a crash of the machine may lose. A crash of the process loses nothing that anybody was shown.
+/// How much a crash of the machine may lose. A crash of the process loses nothing that was pushed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// Nothing is written: a restart knows nobody until they come back.
+    /// Nothing is written. After a restart, publishers are unknown until they register again.
     Off,
-    /// What was written longer ago than this is on the medium.
+    /// Writes are fsynced within this interval.
     Interval(Duration),
-    /// Whatever anybody was shown is on the medium.
+    /// Changes are fsynced before they are pushed.
     Always,
 }
 
-/// What a journal is told about the life of the process it belongs to.
+/// The settings and identity of a journal in this process.
 #[derive(Clone, Debug)]
 pub struct Life {
     /// How much a crash may lose.
     pub durability: Durability,
-    /// Which cluster it belongs to.
+    /// The id of the cluster.
     pub cluster: u64,
-    /// Which shard of the node it is.
+    /// The index of the shard on this node.
     pub shard: u16,
-    /// How many shards the node has.
+    /// The number of shards on this node.
     pub shards: u16,
-    /// Which start of the machine this is.
+    /// Identifies the current boot of the machine.
     pub boot_id: [u8; 16],
 }
 
-/// What former lives have left on the disk.
+/// The log that earlier incarnations left on disk.
 #[derive(Clone, Debug, Default)]
 pub struct Former {
-    /// Its segments and their bytes, oldest first.
+    /// The number and size in bytes of each segment, oldest first.
     pub segments: Vec<(u64, u64)>,
-    /// How many records are in them.
+    /// The number of records in the segments.
     pub records: u64,
-    /// The first number that no segment had.
+    /// The lowest unused segment number.
     pub next_segment: u64,
-    /// The start of the machine in which they were written, unless they lack nothing whatever happened: they are sealed, or none.
+    /// The boot in which the segments were written. `None` if a reboot cannot have lost anything:
+    /// they are sealed, or there are none.
     pub boot_id: Option<[u8; 16]>,
-    /// The manifest's key; of a directory that was never used a random number that nobody outside knows.
+    /// The manifest's key. For a new directory, a secret random number.
     pub key: u64,
-    /// What was replayed is not in these segments, or not safe there: another number of shards wrote it, or some of it is damaged.
+    /// The replayed data is not in these segments, or not safe there: it was written with another
+    /// shard count, or is partly damaged.
     pub needs_snapshot: bool,
-    /// Something may have been shown that is not in these segments: they are marked so, or something of them is lost.
+    /// Pushed changes may be missing from these segments: the gap marker is set, or some data is
+    /// lost.
     pub has_gap: bool,
 }

@@ -1,18 +1,18 @@
-//! The segment that changes are appended to, and what of it is where: in memory, in the kernel, on the medium.
+//! The segment that changes are appended to, and how much of it is buffered, written and fsynced.
 
 use crate::model::version::DatumVersion;
 
 use super::record::Entry;
 use super::segment::{Header, SegmentWriter};
 
-/// A segment that grows.
+/// The segment being appended to.
 #[derive(Debug)]
 pub(super) struct Live {
     segment: u64,
     writer: SegmentWriter,
-    /// Encoded, and taken by no write.
+    /// Encoded records that no write has taken yet.
     pending: Vec<u8>,
-    /// The buffer of the last write, for the next.
+    /// The buffer of the last write, kept for reuse.
     spare: Vec<u8>,
     newest: DatumVersion,
     written: u64,
@@ -20,7 +20,7 @@ pub(super) struct Live {
 }
 
 impl Live {
-    /// An empty one whose header waits to be written.
+    /// Creates an empty segment whose header is pending.
     pub(super) fn new(header: &Header, newest: DatumVersion) -> Self {
         let mut pending = Vec::new();
         Self {
@@ -38,12 +38,12 @@ impl Live {
         self.segment
     }
 
-    /// Its length with all that is pending.
+    /// The length including pending bytes.
     pub(super) fn len(&self) -> u64 {
         self.writer.len()
     }
 
-    /// The newest version in it.
+    /// The newest version in the segment.
     pub(super) fn newest(&self) -> DatumVersion {
         self.newest
     }
@@ -61,7 +61,7 @@ impl Live {
         !self.pending.is_empty()
     }
 
-    /// All that is pending, and where it belongs.
+    /// Takes the pending bytes, with their offset in the file.
     pub(super) fn take_pending(&mut self) -> Option<(u64, Vec<u8>)> {
         self.writer.close(&mut self.pending);
         if self.pending.is_empty() {
@@ -72,7 +72,7 @@ impl Live {
         Some((self.len() - bytes.len() as u64, bytes))
     }
 
-    /// Takes a buffer back whose bytes are written.
+    /// Takes back the buffer of a completed write.
     pub(super) fn recycle(&mut self, mut buffer: Vec<u8>) {
         buffer.clear();
         if buffer.capacity() > crate::limits::JOURNAL_BUFFER_KEPT_MAX {
@@ -80,12 +80,12 @@ impl Live {
         }
         self.spare = buffer;
         if self.pending.is_empty() {
-            // The one that was used last is nearer.
+            // The most recently used buffer is more likely to be in the cache.
             std::mem::swap(&mut self.pending, &mut self.spare);
         }
     }
 
-    /// The kernel has so much of it; says how much of that is new.
+    /// The segment is written up to offset `end`. Returns the number of newly written bytes.
     pub(super) fn on_written(&mut self, end: u64) -> u64 {
         end - std::mem::replace(&mut self.written, end)
     }
@@ -98,12 +98,12 @@ impl Live {
         self.synced = self.synced.max(end);
     }
 
-    /// Whether the kernel has something of it that may not be on the medium.
+    /// Whether some written bytes are not fsynced.
     pub(super) fn is_unsynced(&self) -> bool {
         self.synced < self.written
     }
 
-    /// How much of it may not be on the medium.
+    /// The number of bytes that are not fsynced, including pending ones.
     pub(super) fn unsynced_bytes(&self) -> u64 {
         self.len() - self.synced
     }

@@ -1,6 +1,7 @@
-//! The two small files that say which others count: which era is the truth, and which segments of a shard are live.
+//! The two small files that say which other files are valid: `current` names the journal
+//! generation, and a manifest lists the segments of a shard.
 //!
-//! Each is replaced as a whole. Every truncation and every flipped bit of them is noticed.
+//! Each is replaced as a whole. Every truncation and every flipped bit is detected.
 
 use super::segment::Header;
 use crate::model::names::{mix, unmix};
@@ -8,57 +9,60 @@ use crate::model::names::{mix, unmix};
 const MANIFEST_MAGIC: [u8; 8] = *b"RLCLMAN\x97";
 const CURRENT_MAGIC: [u8; 8] = *b"RLCLCUR\x97";
 const FORMAT: u16 = 1;
-/// Behind the segments: the last of them may not be there. No segment has this number, and a build that does not know its meaning takes
-/// it for a segment that is not there.
+/// Follows the segment list if the last segment may not exist yet. No segment has this number, so a
+/// build that does not know the marker sees a missing segment.
 const NOT_BEGUN: u64 = u64::MAX;
 const CRC_BYTES: usize = 4;
-/// Segment and era numbers count up from 0 and never get this far. A larger number is damage, and counting on from it could overflow.
+/// Segment and generation numbers count up from 0 and never get this far. A larger number is
+/// damage, and counting on from it could overflow.
 const NUMBER_MAX: u64 = u64::MAX / 2;
 
-/// Which segments of one shard are live.
+/// The valid segments of one shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Manifest {
-    /// Drawn at random when the shard's directory was made, and known to nobody outside: the salts of its segments come from it.
+    /// A secret drawn at random when the shard's directory was created. The segment salts derive
+    /// from it.
     pub key: u64,
-    /// The live segments, in the order in which they were begun.
+    /// The valid segments, in order of creation.
     pub segments: Vec<u64>,
-    /// The last of them may not be begun yet. Any other that is not there is lost.
+    /// The last segment may not exist yet. Any other missing segment is lost data.
     pub is_last_to_begin: bool,
-    /// The number of the next segment; none is used twice.
+    /// The number of the next segment. No number is used twice.
     pub next_segment: u64,
 }
 
-/// Which era is the truth.
+/// The journal generation that is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Current {
-    /// Its number, which names its directory.
+    /// The generation number, which names its directory.
     pub era: u64,
-    /// How many shards it has.
+    /// The number of shards in the generation.
     pub cores: u16,
 }
 
-/// Why bytes are no manifest, or do not say what is current.
+/// Why a manifest or a `current` file cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ManifestError {
-    /// They do not begin as one.
+    /// The magic bytes are missing.
     #[error("not a journal file")]
     NotOurs,
     /// A checksum or a length is wrong.
     #[error("damaged")]
     Damaged,
-    /// A newer build wrote them.
+    /// A newer build wrote the file.
     #[error(
         "journal format {format} was written by a newer version, and this version reads format {FORMAT}: run the newer version, \
          or move the journal away to start without it"
     )]
     Newer {
-        /// Their format.
+        /// The format of the file.
         format: u16,
     },
 }
 
 impl Manifest {
-    /// What stands for a manifest that is lost: all segments that are there count, and a sound header of one of them tells the key.
+    /// Reconstructs a lost manifest. All existing segments are valid. The key comes from the intact
+    /// header of one of them, or else is the fallback.
     pub fn made_up(segments: Vec<u64>, known: Option<&Header>, otherwise: u64) -> Self {
         let key_of = |header: &Header| unmix(header.salt) ^ mix(header.segment.wrapping_add(1));
         let plausible = segments.iter().filter(|&&number| number < NUMBER_MAX);
@@ -70,12 +74,13 @@ impl Manifest {
         }
     }
 
-    /// The salt of this segment: a reader knows it even when the segment's header is damaged.
+    /// The salt of a segment. A reader can compute it even if the segment's header is damaged.
     pub fn salt(&self, segment: u64) -> u64 {
         mix(self.key ^ mix(segment.wrapping_add(1)))
     }
 
-    /// Its bytes. Layout, little endian: magic (8), format (2), key (8), next segment (8), segments (8 each), CRC-32 (4).
+    /// Encodes the manifest. Layout, little endian: magic (8), format (2), key (8), next segment
+    /// (8), segments (8 each), CRC-32 (4).
     pub fn encode(&self) -> Vec<u8> {
         sealed(MANIFEST_MAGIC, |out| {
             out.extend(self.key.to_le_bytes());
@@ -90,7 +95,7 @@ impl Manifest {
         })
     }
 
-    /// The manifest that these bytes are.
+    /// Decodes a manifest.
     pub fn decode(bytes: &[u8]) -> Result<Self, ManifestError> {
         let (numbers, rest) = opened(MANIFEST_MAGIC, bytes)?.as_chunks::<8>();
         let mut numbers = numbers.iter().map(|number| u64::from_le_bytes(*number));
@@ -112,7 +117,8 @@ impl Manifest {
 }
 
 impl Current {
-    /// Its bytes. Layout, little endian: magic (8), format (2), era (8), cores (2), CRC-32 (4).
+    /// Encodes the file. Layout, little endian: magic (8), format (2), generation (8), cores (2),
+    /// CRC-32 (4).
     pub fn encode(&self) -> Vec<u8> {
         sealed(CURRENT_MAGIC, |out| {
             out.extend(self.era.to_le_bytes());
@@ -120,7 +126,7 @@ impl Current {
         })
     }
 
-    /// What these bytes say.
+    /// Decodes a `current` file.
     pub fn decode(bytes: &[u8]) -> Result<Self, ManifestError> {
         let content = opened(CURRENT_MAGIC, bytes)?;
         let (era, cores) = content.split_first_chunk().ok_or(ManifestError::Damaged)?;
@@ -144,7 +150,8 @@ fn sealed(magic: [u8; 8], write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     bytes
 }
 
-/// What stands between format and checksum, which later formats have in the same places.
+/// Verifies a file and returns the content between its format and its checksum. Later formats keep
+/// those two fields in the same positions.
 fn opened(magic: [u8; 8], bytes: &[u8]) -> Result<&[u8], ManifestError> {
     let behind = bytes.strip_prefix(&magic).ok_or(ManifestError::NotOurs)?;
     let (sealed, crc) = bytes

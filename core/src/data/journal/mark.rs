@@ -1,40 +1,42 @@
-//! The mark of a gap on the disk: it tells the next start that something was shown which is in no log.
+//! The gap marker on disk. It shows the next start that some pushed changes are in no log.
 //!
-//! It is most needed on a disk that takes nothing: where there is no room for a note, the manifest goes instead, as removing needs none.
+//! It is needed most when the disk is full. If the marker file cannot be created, the manifest is
+//! removed instead, which needs no space.
 
 use crate::limits;
 use crate::machine::Instant;
 
 use super::{File, Operation};
 
-/// Whether the mark is there, and what is to be done about it.
+/// The state of the gap marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mark {
     None,
-    /// The mark is to be set.
+    /// The marker must be set.
     Due {
         at: Instant,
         by: By,
     },
-    /// The mark is there, or may be.
+    /// The marker is on disk, or may be.
     Set,
-    /// The mark may go.
+    /// The marker may be removed.
     Outdated {
         at: Instant,
     },
 }
 
-/// How a mark is set.
+/// How the marker is set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum By {
-    /// An empty file, for which mostly there is room even if for nothing else.
+    /// Create an empty file, which usually succeeds even on a full disk.
     Note,
-    /// Without its manifest no journal is taken for whole, and removing needs no room.
+    /// Remove the manifest. A journal without one counts as incomplete, and removing needs no
+    /// space.
     Loss,
 }
 
 impl Mark {
-    /// When something is to be done about it.
+    /// When the next operation is due.
     pub(super) fn due_at(&self) -> Option<Instant> {
         match *self {
             Self::Due { at, .. } | Self::Outdated { at } => Some(at),
@@ -42,7 +44,7 @@ impl Mark {
         }
     }
 
-    /// What is to be done about it now, and whether the mark comes by it.
+    /// The operation that is due, and whether it sets the marker (or else clears it).
     pub(super) fn next(&self, now: Instant) -> Option<(bool, Operation)> {
         if self.due_at()? > now {
             return None;
@@ -59,7 +61,7 @@ impl Mark {
         }
     }
 
-    /// What was to be done about it is done. Something else may be due by now.
+    /// An operation has succeeded. The state may have changed while it ran.
     pub(super) fn on_done(&mut self, comes: bool) {
         match self {
             Self::Due { .. } if comes => *self = Self::Set,
@@ -83,7 +85,7 @@ impl Mark {
         }
     }
 
-    /// The mark must be there.
+    /// Requests that the marker be set.
     pub(super) fn want(&mut self, now: Instant) {
         if matches!(self, Self::None | Self::Outdated { .. }) {
             let (at, by) = (now, By::Note);
@@ -91,14 +93,14 @@ impl Mark {
         }
     }
 
-    /// This is the last chance.
+    /// Makes a pending attempt due at once, as the last one before shutdown.
     pub(super) fn hasten(&mut self) {
         if let Self::Due { at, .. } = self {
             *at = Instant::default();
         }
     }
 
-    /// There is no gap any more.
+    /// Requests that the marker be removed, because the gap is closed.
     pub(super) fn fade(&mut self) {
         if *self != Self::None {
             let at = Instant::default();

@@ -1,7 +1,7 @@
-//! One line of the journal: what became of one publisher or one service, at which version.
+//! Journal records: the state of one publisher or service at one version.
 //!
-//! Each carries the version of its datum, so that order and repetition do not matter to who reads them again. Both sides borrow: an
-//! [`Entry`] what is written, a [`Record`] what is read.
+//! Each record carries the version of its datum, so replay does not depend on order or repetition.
+//! Both forms borrow their data: a `JournalEntry` is written, and a [`Record`] is read.
 
 mod line;
 #[cfg(test)]
@@ -19,88 +19,90 @@ use crate::model::version::DatumVersion;
 use crate::protocol::sofa::Boxes;
 pub use line::{Told, read};
 
-/// One line of the journal, as the owner of a datum writes it.
+/// A journal record to be written.
 #[derive(Clone, Copy, Debug)]
 pub enum Entry<'a> {
-    /// A publisher as it is from this version of its datum on.
+    /// The state of a publisher from this version of its datum on.
     Put {
-        /// The version of the datum with it.
+        /// The version of the datum that includes the publisher.
         version: DatumVersion,
-        /// Which service.
+        /// The service.
         data_info_id: &'a DataInfoId,
         /// The registration.
         publisher: &'a Publisher,
     },
-    /// A publisher is gone from this version of its datum on.
+    /// A publisher is removed from this version of its datum on.
     Removed {
-        /// The version of the datum without it.
+        /// The version of the datum without the publisher.
         version: DatumVersion,
-        /// Which service.
+        /// The service.
         data_info_id: &'a DataInfoId,
-        /// Which of its publishers.
+        /// The removed publisher.
         register_id: &'a RegisterId,
     },
-    /// A service has this version, and the publishers that other lines give it: none, or those it had before.
+    /// The version of a service. Its publishers, if it has any, are in other records.
     ///
-    /// With [`DatumVersion::NOTHING_KNOWN`] the shard has forgotten it, and the lines before are void: here alone order matters.
+    /// With the version of an unknown service, the shard has dropped the service and all earlier
+    /// records of it are void. This is the only case in which order matters.
     Empty {
         /// The version of the datum.
         version: DatumVersion,
-        /// Which service.
+        /// The service.
         data_info_id: &'a DataInfoId,
     },
-    /// No version above it is given before a higher ceiling is on the medium.
+    /// No higher version is issued until a higher limit is fsynced.
     Ceiling {
-        /// The highest version that may be given.
+        /// The highest version that may be issued.
         version: DatumVersion,
     },
-    /// The last of an orderly stop.
+    /// The last record of a clean shutdown.
     Sealed,
 }
 
-/// One line of the journal, as it is read.
+/// A journal record that was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(test, derive(Hash))]
 pub enum Record<'a> {
-    /// A publisher as it is from this version of its datum on.
+    /// The state of a publisher from this version of its datum on.
     Put {
-        /// The version of the datum with it.
+        /// The version of the datum that includes the publisher.
         version: DatumVersion,
-        /// Which service.
+        /// The service.
         service: Service<'a>,
         /// The registration.
         publisher: Published<'a>,
     },
-    /// A publisher is gone from this version of its datum on.
+    /// A publisher is removed from this version of its datum on.
     Removed {
-        /// The version of the datum without it.
+        /// The version of the datum without the publisher.
         version: DatumVersion,
-        /// Which service.
+        /// The service.
         service: Service<'a>,
-        /// Which of its publishers.
+        /// The removed publisher.
         register_id: Id<'a>,
     },
-    /// A service has this version, and the publishers that other records give it: none, or those it had before.
+    /// The version of a service. Its publishers, if it has any, are in other records.
     Empty {
         /// The version of the datum.
         version: DatumVersion,
-        /// Which service.
+        /// The service.
         service: Service<'a>,
     },
-    /// No version above it is given before a higher ceiling is on the medium.
+    /// No higher version is issued until a higher limit is fsynced.
     Ceiling {
-        /// The highest version that may be given.
+        /// The highest version that may be issued.
         version: DatumVersion,
     },
-    /// The last of an orderly stop.
+    /// The last record of a clean shutdown.
     Sealed,
 }
 
-/// The three parts of a dataInfoId; an instance id or group that is the registry's default is blank, as most are.
+/// The three parts of a dataInfoId. The default instance id and group, which most services use, are
+/// stored as empty strings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[cfg_attr(test, derive(Hash))]
 pub struct Service<'a> {
-    /// As the application named it.
+    /// The name that the application chose.
     pub data_id: &'a str,
     /// The tenant.
     pub instance_id: &'a str,
@@ -108,7 +110,7 @@ pub struct Service<'a> {
     pub group: &'a str,
 }
 
-/// A registration id.
+/// A borrowed registration id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[cfg_attr(test, derive(Hash))]
 pub enum Id<'a> {
@@ -118,9 +120,9 @@ pub enum Id<'a> {
     Text(&'a str),
 }
 
-/// What of a publisher outlives the process: all but who held it, and on which connection.
+/// The persistent part of a publisher: everything but its session and connection.
 ///
-/// Ordered by which is newer, as far as that can be told without the connection.
+/// Values are ordered from older to newer, as far as that is known without the connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(test, derive(Hash))]
 pub struct Published<'a> {
@@ -142,19 +144,19 @@ pub struct Origin<'a> {
     address: Address,
 }
 
-/// Why bytes are no record.
+/// Why a record cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// They end too soon or too late, or a part of them is not what it must be.
+    /// The record is too short or too long, or has an invalid field.
     #[error("malformed record with a valid checksum")]
     Malformed,
-    /// The published strings are not as many as was said, or no strings.
+    /// The published strings are invalid, or their count is wrong.
     #[error("malformed publisher data in a record with a valid checksum")]
     Boxes,
 }
 
 impl<'a> Entry<'a> {
-    /// A publisher that is put.
+    /// The record of an added or changed publisher.
     pub fn put(
         data_info_id: &'a DataInfoId,
         publisher: &'a Publisher,
@@ -167,7 +169,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// A publisher that is gone.
+    /// The record of a removed publisher.
     pub fn removed(
         data_info_id: &'a DataInfoId,
         register_id: &'a RegisterId,
@@ -180,7 +182,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// A version and nothing else.
+    /// The record of a version alone.
     pub fn empty(data_info_id: &'a DataInfoId, version: DatumVersion) -> Self {
         Self::Empty {
             version,
@@ -188,8 +190,8 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// About what a publisher that is put takes by itself. Names that are the registry's defaults count here, though they are not
-    /// written, and make up for some numbers.
+    /// Estimates the size of a publisher's record without delta encoding. Default names are counted
+    /// although they are not written, which offsets some numeric fields.
     pub fn put_len(data_info_id: &DataInfoId, publisher: &Publisher) -> usize {
         let id = match &publisher.register_id {
             RegisterId::Uuid(_) => 16,
@@ -198,13 +200,13 @@ impl<'a> Entry<'a> {
         data_info_id.len() + id + Self::changing_len(publisher) + PUT_BYTES
     }
 
-    /// The part of that in which two of one registration may differ.
+    /// The part of `put_len` that can differ between two states of one registration.
     #[inline]
     pub(super) fn changing_len(publisher: &Publisher) -> usize {
         publisher.zone.len() + publisher.app.len() + publisher.boxes.bytes().len()
     }
 
-    /// What who reads it finds.
+    /// The record that a reader decodes from this entry.
     pub fn to_record(self) -> Record<'a> {
         match self {
             Self::Put {
@@ -239,7 +241,7 @@ impl<'a> Entry<'a> {
 }
 
 impl Record<'_> {
-    /// Its version, unless it has none.
+    /// The record's version, if it has one.
     pub fn version(&self) -> Option<DatumVersion> {
         match *self {
             Self::Put { version, .. }
@@ -251,11 +253,12 @@ impl Record<'_> {
     }
 }
 
-/// What a publisher that is put takes beside its texts: its address, and numbers of which most are small.
+/// The size of a publisher's record apart from its strings: the address, and numbers that are
+/// mostly small.
 const PUT_BYTES: usize = 20;
 
 impl<'a> Service<'a> {
-    /// The parts of this id.
+    /// Splits an id into its parts.
     pub fn of(data_info_id: &'a DataInfoId) -> Self {
         let unless = |default, text| if text == default { "" } else { text };
         Self {
@@ -265,14 +268,14 @@ impl<'a> Service<'a> {
         }
     }
 
-    /// The id with these parts.
+    /// Joins the parts into an id.
     pub fn to_data_info_id(self, names: &mut Interner) -> DataInfoId {
         names.data_info_id(self.data_id, self.instance_id, self.group)
     }
 }
 
 impl<'a> Id<'a> {
-    /// The same, borrowed.
+    /// Borrows an id.
     pub fn of(register_id: &'a RegisterId) -> Self {
         match register_id {
             RegisterId::Uuid(uuid) => Self::Uuid(uuid.to_bytes()),
@@ -280,7 +283,7 @@ impl<'a> Id<'a> {
         }
     }
 
-    /// The same, to keep.
+    /// Converts to an owned id.
     pub fn to_register_id(self) -> RegisterId {
         match self {
             Self::Uuid(uuid) => RegisterId::Uuid(Uuid::from_bytes(uuid)),
@@ -300,7 +303,7 @@ impl<'a> Origin<'a> {
 }
 
 impl<'a> Published<'a> {
-    /// What of this publisher outlives the process.
+    /// The persistent part of a publisher.
     pub fn of(publisher: &'a Publisher) -> Self {
         Self {
             client_version: publisher.order.version,
@@ -313,12 +316,12 @@ impl<'a> Published<'a> {
         }
     }
 
-    /// Its registration id.
+    /// The registration id.
     pub fn register_id(&self) -> Id<'a> {
         self.register_id
     }
 
-    /// The publisher, held by nobody until its client comes back.
+    /// Builds the publisher. It has no holder until its client comes back.
     pub fn to_publisher(&self, names: &mut Interner) -> Arc<Publisher> {
         Arc::new(Publisher {
             register_id: self.register_id.to_register_id(),
@@ -347,7 +350,7 @@ mod tests {
     use crate::model::names::Name;
     use crate::support::tables::Seed;
 
-    /// These entries as one batch.
+    /// Encodes the entries as one batch.
     fn encoded(entries: &[Entry<'_>]) -> Vec<u8> {
         let mut bytes = vec![u8::try_from(entries.len()).unwrap()];
         let mut told = Told::default();
@@ -357,7 +360,7 @@ mod tests {
         bytes
     }
 
-    /// The text of each record.
+    /// Decodes a batch to the debug text of each record.
     fn decoded(bytes: &[u8]) -> Result<Vec<String>, RecordError> {
         let mut records = Vec::new();
         read(bytes, |record| records.push(format!("{record:?}")))?;

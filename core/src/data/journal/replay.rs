@@ -1,11 +1,14 @@
-//! Puts records together again to what a shard held when the last of them was written.
+//! Rebuilds the state of a shard from its journal records.
 //!
-//! Per publisher the record of the highest version wins, so repetition does not matter: a snapshot may overlap what was written
-//! meanwhile, and records of several shards may be mixed. Nor does order, but where a shard in a cluster has forgotten a service: it
-//! may be given it again, at any version. A snapshot that is read behind its log, as when the manifest is lost, brings back what was forgotten.
+//! For each publisher the record with the highest version wins, so repetition does not matter: a
+//! snapshot may overlap the log written meanwhile, and records of several shards may be mixed.
+//! Order matters only where a shard in a cluster has dropped a service, because it may get the
+//! service again at any version. A snapshot that is read after its log, as when the manifest is
+//! lost, brings dropped services back.
 //!
-//! Records of a few services are gathered on one pile and sorted now and then: a table per service would be as many cold lines of memory
-//! as there are records, and one pile for all would be sorted outside of every cache.
+//! Records are collected in buckets of a few services each, and each bucket is sorted periodically.
+//! A table per service would cost a cache miss per record, and a single bucket would not fit in any
+//! cache while it is sorted.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -16,64 +19,66 @@ use crate::model::publisher::Publisher;
 use crate::model::version::DatumVersion;
 use crate::support::tables::{Seed, Table};
 
-/// A replay at work.
+/// A replay in progress.
 #[derive(Debug)]
 pub struct Replay {
-    /// Where each service is among `services`; nothing for one that is another shard's.
+    /// The index of each service in `services`, or `None` if it belongs to another shard.
     places: Table<DataInfoId, Option<usize>>,
     /// Each service with the highest version of its records.
     services: Vec<(DataInfoId, DatumVersion)>,
-    /// One for every [`Pile::SERVICES`] of them.
+    /// One bucket for each group of consecutive services.
     piles: Vec<Pile>,
     highest: DatumVersion,
     records: u64,
 }
 
-/// What was replayed.
+/// The result of a replay.
 #[derive(Debug)]
 pub struct Replayed {
-    /// All services that were wanted, those without publishers too, in the order of their ids.
+    /// The services of this shard, including empty ones, sorted by id.
     pub services: Vec<ReplayedService>,
-    /// The highest version of all records, ceilings and unwanted services included: later ones must be above it.
+    /// The highest version of all records, including version limits and other shards' services. New
+    /// versions must be above it.
     pub highest: DatumVersion,
-    /// How many records were taken, unwanted ones included.
+    /// The number of records read, including those of other shards.
     pub records: u64,
-    /// How many services were there that were not wanted.
+    /// The number of services skipped because they belong to other shards.
     pub unwanted: usize,
 }
 
-/// One service as it was.
+/// The replayed state of one service.
 #[derive(Debug, PartialEq)]
 pub struct ReplayedService {
-    /// Which.
+    /// The service.
     pub data_info_id: DataInfoId,
     /// The highest version of its records.
     pub version: DatumVersion,
-    /// Its publishers, in the order of their ids.
+    /// Its publishers, sorted by id.
     pub publishers: Vec<Arc<Publisher>>,
 }
 
-/// What became of the publishers of some services.
+/// The publisher records of a few services.
 #[derive(Debug, Default)]
 struct Pile {
     fates: Vec<Fate>,
-    /// So many were left by the last sweep: sorted, and the newest of each publisher only.
+    /// The length after the last compaction, which left only the newest record of each publisher,
+    /// sorted.
     swept: usize,
 }
 
-/// What became of one publisher at one version.
+/// The state of one publisher at one version.
 #[derive(Debug)]
 struct Fate {
-    /// Which service, by its place.
+    /// The index of the service.
     service: usize,
     register_id: RegisterId,
     version: DatumVersion,
-    /// Nothing if it is gone.
+    /// `None` if the publisher was removed.
     publisher: Option<Arc<Publisher>>,
 }
 
 impl Replay {
-    /// One that has taken nothing yet.
+    /// Starts an empty replay.
     pub fn new(seed: Seed) -> Self {
         Self {
             places: seed.table(),
@@ -84,7 +89,7 @@ impl Replay {
         }
     }
 
-    /// Takes a record. Only services whose ring hash is wanted are kept.
+    /// Adds a record. Only services whose ring hash passes `is_mine` are kept.
     pub fn take(
         &mut self,
         record: &Record<'_>,
@@ -142,7 +147,7 @@ impl Replay {
         fates.retain(|fate| fate.service != service);
     }
 
-    /// All that is left, in an order that depends on nothing but itself.
+    /// Returns the final state, in an order that does not depend on the input order.
     pub fn finish(self) -> Replayed {
         let unwanted = self.places.len() - self.services.len();
         let service = |(data_info_id, version)| ReplayedService {
@@ -172,7 +177,7 @@ impl Replay {
         }
     }
 
-    /// Where a service of this version is, if it is wanted.
+    /// The index of a service, if it belongs to this shard. Raises its version to `version`.
     fn place(
         &mut self,
         service: Service<'_>,
@@ -205,7 +210,7 @@ impl Replay {
 
 impl Pile {
     const SERVICES: usize = if cfg!(test) { 2 } else { 32 };
-    /// So many records at least are worth a sweep.
+    /// The minimum number of records worth a compaction.
     const FIRST_SWEEP: usize = if cfg!(test) { 100 } else { 1 << 12 };
 
     fn add(&mut self, fate: Fate) {
@@ -215,7 +220,8 @@ impl Pile {
         }
     }
 
-    /// Leaves the newest of each publisher. Also of those that are gone: what is older may still come.
+    /// Keeps the newest record of each publisher. Removals are kept too, because an older put may
+    /// still follow.
     fn sweep(&mut self) {
         self.fates.sort_by(Fate::newest_first);
         self.fates
@@ -233,7 +239,7 @@ impl Fate {
         let by_key = self.key().cmp(&other.key());
         let by_version = || other.version.cmp(&self.version);
         by_key.then_with(by_version).then_with(|| {
-            // A snapshot also tells of a change of hands, for which no version is given.
+            // A snapshot also records a change of holder, which gets no new version.
             match (&self.publisher, &other.publisher) {
                 (Some(one), Some(other)) => Published::of(other).cmp(&Published::of(one)),
                 (one, other) => one.is_some().cmp(&other.is_some()),
@@ -252,7 +258,7 @@ mod tests {
 
     const SEED: Seed = Seed(3);
 
-    /// A record that borrows nothing: alone in its batch.
+    /// An owned record, encoded as a batch of its own.
     type Line = Vec<u8>;
 
     fn line(entry: &Entry<'_>) -> Line {
@@ -277,7 +283,7 @@ mod tests {
         replay.finish()
     }
 
-    /// A shard that changes, and all it writes about that: a line per change, ceilings, and now and then all it holds.
+    /// A model shard and its log: a record per change, version limits, and occasional snapshots.
     struct Shard {
         random: Random,
         version: u64,

@@ -1,4 +1,5 @@
-//! The orderly end: the last that is written is the word that nothing lacks, and it is over when all is on the medium.
+//! Clean shutdown. The last record states that the journal is complete, and shutdown ends when
+//! everything is fsynced.
 
 use super::Journal;
 use super::live::Live;
@@ -6,7 +7,7 @@ use super::record::Entry;
 use super::snapshot::Snapshot;
 use crate::machine::Instant;
 
-/// How far the orderly end is.
+/// The progress of a clean shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Seal {
     Open,
@@ -16,7 +17,8 @@ pub(super) enum Seal {
 }
 
 impl Journal {
-    /// Nothing follows: what is there is written, and then the word that it is complete. A disk that has failed is tried once more, now.
+    /// Starts a clean shutdown: writes the pending records, then the seal. A failed disk is retried
+    /// once more, immediately.
     pub fn seal(&mut self) {
         if self.seal != Seal::Open {
             return;
@@ -33,15 +35,16 @@ impl Journal {
         };
     }
 
-    /// Whether the orderly end is on the medium, or cannot be.
+    /// Whether the seal is fsynced, or cannot be.
     pub fn is_sealed(&self) -> bool {
         self.seal == Seal::Done || self.is_off()
     }
 
-    /// Says the last word, if it is wanted.
+    /// Appends the final record, if a shutdown has requested it.
     pub(super) fn append_seal(&mut self) {
         let version = self.ceiling.version();
-        // What may still lack something is not called complete: the next start goes on to make up for it.
+        // A journal that may lack changes is not sealed, so that the next start continues the
+        // recovery.
         let last = if self.is_complete() {
             Entry::Sealed
         } else {
@@ -53,7 +56,7 @@ impl Journal {
         }
     }
 
-    /// The orderly end is over once nothing is left that only the kernel has.
+    /// Finishes the shutdown once everything is fsynced.
     pub(super) fn finish_seal(&mut self) {
         let is_whole = |live: &Live| !live.has_pending() && !live.is_unsynced();
         let former = self.snapshot.as_ref();

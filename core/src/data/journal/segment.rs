@@ -1,17 +1,19 @@
-//! The file of a journal: a header, then blocks of a fixed size, in which batches of records stand as one or more fragments.
+//! The segment file format: a header, then fixed-size blocks. Each batch of records is stored as
+//! one or more fragments.
 //!
 //! ```text
 //! block     0: header (56)          1, 2, …: sequence of its first fragment (8), CRC-32 (4)
-//!           then fragments; fewer bytes at its end than a fragment needs are zero
-//! fragment  CRC-32 of all behind it (4), length of the content (2), kind (1), content: a batch, or a part of one
-//! batch     number of records (1), records: they have one checksum, as to sum each by itself takes twice the time
+//!           then fragments; trailing bytes too few for a fragment are zero
+//! fragment  CRC-32 of the rest (4), length of the content (2), kind (1), content: a batch, or a part of one
+//! batch     number of records (1), records; they share one checksum, as one each takes twice the time
 //! header    magic (8), format (2), cluster (8), shard (2), segment (8), salt (8), boot id (16), CRC-32 of all before (4)
 //! ```
 //!
-//! All numbers are little endian. What is lost is lost up to a block's end at most: a reader that finds a fragment unsound goes
-//! on with the next sound block. That cannot be forged by what clients publish. Where a block begins there is always a head
-//! of ours; and the checksums of heads and fragments start from the segment's salt, which no client knows, and the number of the
-//! block or the sequence of the fragment, so that even a copy of sound bytes is unsound in any other place.
+//! All numbers are little endian. Damage costs at most the rest of a block: a reader that finds a
+//! bad fragment resumes at the next intact block. Published data cannot forge such a block, because
+//! every block starts with a head that the writer made. Also, the checksums of heads and fragments
+//! are seeded with the segment's salt, which no client knows, and with the block number or fragment
+//! sequence. Even a copy of valid bytes is therefore invalid at any other position.
 
 mod header;
 mod scanner;
@@ -25,13 +27,14 @@ pub use writer::SegmentWriter;
 
 use crate::model::names::mix;
 
-/// Bytes of a block. A damaged byte costs at most one; its head is a 2,700th of it.
+/// The size of a block. A damaged byte costs at most one block, and the block head takes 1/2,700 of
+/// it.
 pub const BLOCK_BYTES: usize = 32 << 10;
-/// Bytes of the head of every block but the first.
+/// The size of the head of every block but the first.
 const HEAD_BYTES: usize = 12;
-/// Bytes in front of a fragment's content.
+/// The size of a fragment's head.
 pub(super) const FRAGMENT_HEAD_BYTES: usize = 7;
-/// Bytes in front of the records of a batch that is one fragment: there is the number of them, too.
+/// The bytes before the records of a single-fragment batch: the fragment head and the record count.
 const BATCH_HEAD_BYTES: usize = FRAGMENT_HEAD_BYTES + 1;
 
 const _: () = assert!(BLOCK_BYTES <= 1 << 16, "a fragment's length has 2 bytes");
@@ -55,7 +58,7 @@ impl Kind {
         }
     }
 
-    /// Zero is none of them: what a disk never wrote is no fragment.
+    /// Zero is not a kind, so unwritten disk space is never a fragment.
     fn from_byte(byte: u8) -> Option<Self> {
         [Self::Full, Self::First, Self::Middle, Self::Last]
             .into_iter()
@@ -63,18 +66,19 @@ impl Kind {
     }
 }
 
-/// The checksum of a fragment: of its length, kind and content, in this place of this segment.
+/// The checksum of a fragment's length, kind and content, bound to its segment and sequence number.
 fn fragment_crc(salt: u64, sequence: u64, bytes: &[u8]) -> u32 {
     crc(mix(salt).wrapping_add(sequence), bytes)
 }
 
-/// The checksum of a block's head: of the sequence it tells, as this block of this segment.
+/// The checksum of the sequence number in a block head, bound to its segment and block number.
 fn head_crc(salt: u64, block: u64, bytes: &[u8]) -> u32 {
     crc(mix(!salt).wrapping_add(block), bytes)
 }
 
 fn crc(seed: u64, bytes: &[u8]) -> u32 {
-    // The low half: neighbours differ for certain, so a fragment is never taken for the next or the one before.
+    // The low half differs between consecutive seeds, so a fragment is never mistaken for an
+    // adjacent one.
     let mut crc = crc32fast::Hasher::new_with_initial(seed as u32);
     crc.update(bytes);
     crc.finalize()

@@ -1,25 +1,27 @@
-//! The segments of a shard on the disk: which a manifest names, which may be in the kernel only, and which are no use to anybody.
+//! Tracks the segments of a shard on disk: which the manifest lists, which are not fsynced, and
+//! which can be removed.
 //!
-//! No number is used twice, so a file that a crash left behind is never taken for a later one.
+//! No number is used twice, so a file left by a crash is never mistaken for a later one.
 
 use super::life::Former;
 use super::manifest::Manifest;
 
-/// What is on the disk.
+/// The segments on disk.
 #[derive(Debug)]
 pub(super) struct Shelf {
     key: u64,
     next_number: u64,
-    /// Segments that the manifest may name, and their bytes, oldest first; the live one is the last.
+    /// The segments that the manifest may list, with their sizes, oldest first. The active one is
+    /// last.
     named: Vec<(u64, u64)>,
-    /// Segments of former lives: what a killed one wrote last may be in the kernel only.
+    /// Segments of earlier incarnations. The last writes of a killed process may not be fsynced.
     unsynced: Vec<u64>,
-    /// Segments that no manifest names.
+    /// Segments that no manifest lists.
     strays: Vec<u64>,
 }
 
 impl Shelf {
-    /// What former lives have left.
+    /// Starts from the segments that earlier incarnations left.
     pub(super) fn of(former: Former) -> Self {
         let numbers = former.segments.iter().map(|&(segment, _)| segment);
         Self {
@@ -31,32 +33,32 @@ impl Shelf {
         }
     }
 
-    /// A number that no segment had.
+    /// Allocates an unused segment number.
     pub(super) fn take_number(&mut self) -> u64 {
         let number = self.next_number;
         self.next_number += 1;
         number
     }
 
-    /// The manifest may name this segment from here on, or still: it has so many bytes.
+    /// Adds a segment to those that the manifest may list, or updates its size.
     pub(super) fn name(&mut self, segment: u64, bytes: u64) {
         if !self.measure(segment, bytes) {
             self.named.push((segment, bytes));
         }
     }
 
-    /// The segment has so many bytes; false if no manifest names it.
+    /// Updates the size of a segment. Returns false if it is not listed.
     pub(super) fn measure(&mut self, segment: u64, bytes: u64) -> bool {
         let known = self.named.iter_mut().find(|(named, _)| *named == segment);
         known.map(|(_, known)| *known = bytes).is_some()
     }
 
-    /// No manifest names this segment.
+    /// Schedules the removal of a segment that no manifest lists.
     pub(super) fn discard(&mut self, segment: u64) {
         self.strays.push(segment);
     }
 
-    /// The manifest names these and no others.
+    /// The manifest lists only these segments. Schedules the removal of all others.
     pub(super) fn keep_only(&mut self, kept: Vec<(u64, u64)>) {
         let is_kept = |segment| kept.iter().any(|&(kept, _)| kept == segment);
         let named = self.named.iter().map(|&(segment, _)| segment);
@@ -65,18 +67,18 @@ impl Shelf {
         self.named = kept;
     }
 
-    /// All of it goes, whatever it knew.
+    /// Schedules the removal of all listed segments, although they hold data.
     pub(super) fn discard_all(&mut self) {
         self.unsynced.clear();
         self.keep_only(Vec::new());
     }
 
-    /// How many segments the manifest may name.
+    /// The number of segments that the manifest may list.
     pub(super) fn len(&self) -> usize {
         self.named.len()
     }
 
-    /// Bytes of these.
+    /// The total size of the listed segments.
     pub(super) fn bytes(&self) -> u64 {
         self.named.iter().map(|(_, bytes)| bytes).sum()
     }
@@ -85,32 +87,33 @@ impl Shelf {
         !self.unsynced.is_empty()
     }
 
-    /// The next segment of a former life to sync.
+    /// Takes the next segment of an earlier incarnation that needs an fsync.
     pub(super) fn take_unsynced(&mut self) -> Option<u64> {
         self.unsynced.pop()
     }
 
-    /// Whether there are segments to remove; `written` is one that something is being written to, so it has to wait.
+    /// Whether segments can be removed. Removal waits while one of them is the segment being
+    /// `written`.
     pub(super) fn has_removable(&self, written: Option<u64>) -> bool {
         !self.strays.is_empty() && !written.is_some_and(|segment| self.strays.contains(&segment))
     }
 
-    /// The segments to remove.
+    /// Takes the segments to remove.
     pub(super) fn take_strays(&mut self) -> Vec<u64> {
         std::mem::take(&mut self.strays)
     }
 
-    /// What the checksums of this segment start from.
+    /// The seed of a segment's checksums.
     pub(super) fn salt(&self, segment: u64) -> u64 {
         self.manifest_of([]).salt(segment)
     }
 
-    /// The manifest of all that may be named.
+    /// A manifest of all listed segments.
     pub(super) fn manifest(&self) -> Manifest {
         self.manifest_of(self.named.iter().map(|&(segment, _)| segment))
     }
 
-    /// A manifest of these segments, all of which are begun.
+    /// A manifest of the given segments, all of which exist.
     pub(super) fn manifest_of(&self, segments: impl IntoIterator<Item = u64>) -> Manifest {
         Manifest {
             key: self.key,
@@ -125,7 +128,7 @@ impl Shelf {
 mod tests {
     use super::*;
 
-    /// Two segments of a former life.
+    /// Two segments of an earlier incarnation.
     fn shelf() -> Shelf {
         Shelf::of(Former {
             segments: vec![(3, 100), (5, 20)],

@@ -1,7 +1,8 @@
-//! How a log is replaced by what is left of it: a new segment takes the changes, all datums are written in slices, and only when both
-//! are on the medium does a new manifest name them and nothing else.
+//! Log compaction. A new segment takes the changes while all datums are written to a snapshot in
+//! slices. Only when both are fsynced does a new manifest list them, and nothing else.
 //!
-//! A datum may change while it is written: its records in the new live segment carry higher versions, and win.
+//! A datum may change while it is written. Its records in the new active segment have higher
+//! versions, so they win in a replay.
 
 use crate::limits;
 use crate::machine::{Instant, Now};
@@ -16,17 +17,18 @@ use super::seal::Seal;
 use super::segment::SegmentWriter;
 use super::{DatumStore, File, Journal, Operation, Report};
 
-/// A snapshot on its way, or only the first segment of a life.
+/// A snapshot in progress, or just the creation of this incarnation's first segment.
 #[derive(Debug)]
 pub(super) struct Snapshot {
     stage: Stage,
-    /// Only the live segment is new; what there was stays.
+    /// Only the active segment is new, and the existing segments stay.
     is_first_segment_only: bool,
-    /// Changes were shown that are in no log: what follows them counts only together with the snapshot.
+    /// Some pushed changes are in no log, so later records are valid only together with the
+    /// snapshot.
     follows_gap: bool,
-    /// The snapshot is on the medium sooner than the log before it would be, of which nothing more is synced.
+    /// The snapshot is faster to fsync than the old log, which is therefore not fsynced any more.
     replaces_sync: bool,
-    /// The new live segment.
+    /// The number of the new active segment.
     live: Option<u64>,
     writer: Option<(u64, SegmentWriter)>,
     written: u64,
@@ -34,37 +36,37 @@ pub(super) struct Snapshot {
     is_complete: bool,
 }
 
-/// What is done next, or is under way.
+/// The step that is next or in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// The manifest names a new live segment, or only knows that its number is taken.
+    /// Write a manifest that lists the new active segment, or only reserves its number.
     Announce,
-    /// Changes go there as soon as none is left for the old one.
+    /// Switch to the new segment as soon as nothing is pending for the old one.
     Rotate,
-    /// What the old one got last is on the medium.
+    /// Fsync the old segment.
     SyncOld(u64),
-    /// All datums, slice by slice.
+    /// Write all datums, slice by slice.
     Write,
-    /// All of them are on the medium.
+    /// Fsync the snapshot.
     SyncSnapshot,
-    /// The live segment holds the ceiling, on the medium: the usual sync does it.
+    /// Wait until the regular fsync has covered the version limit in the active segment.
     AwaitCeiling,
-    /// The manifest names the snapshot and the live segment.
+    /// Write a manifest that lists only the snapshot and the active segment.
     Replace,
-    /// The manifest knows that the first segment of this life is begun.
+    /// Write a manifest that confirms that this incarnation's first segment exists.
     Confirm,
 }
 
-/// How far the walk is.
+/// The position of the scan over all datums.
 #[derive(Clone, Debug, Default)]
 struct Cursor {
     place: usize,
-    /// The publisher of the datum at this place that was written last.
+    /// The last publisher written of the datum at this index.
     after: Option<(Name, RegisterId)>,
 }
 
 impl Snapshot {
-    /// What the journal of a new life begins with.
+    /// The first job of a new journal: create a segment, and take a snapshot if requested.
     pub(super) fn of_first_segment(with_snapshot: bool) -> Self {
         Self {
             is_first_segment_only: !with_snapshot,
@@ -90,28 +92,29 @@ impl Snapshot {
         self.written
     }
 
-    /// Whether it will replace the live segment.
+    /// Whether the active segment has yet to be replaced.
     pub(super) fn is_before_rotation(&self) -> bool {
         matches!(self.stage, Stage::Announce | Stage::Rotate)
     }
 
-    /// Whether something of the log before the live segment may be in the kernel only.
+    /// Whether part of the log before the active segment may not be fsynced.
     pub(super) fn awaits_medium(&self) -> bool {
         self.replaces_sync || self.follows_gap || matches!(self.stage, Stage::SyncOld(_))
     }
 
-    /// Whether no manifest names it or its live segment yet, as changes before them are in no log: with what follows such a gap alone, a
-    /// restart would show under one version something else than was shown.
+    /// Whether the snapshot follows a gap and no manifest lists it or its active segment yet. With
+    /// only the records after the gap, a restart would serve different content under a version that
+    /// was already pushed.
     pub(super) fn closes_gap(&self) -> bool {
         self.follows_gap && self.stage != Stage::Replace
     }
 
-    /// Whether all is on the medium that a start needs.
+    /// Whether everything that startup waits for is fsynced.
     pub(super) fn is_ready(&self) -> bool {
         self.stage == Stage::Confirm
     }
 
-    /// Whether it is what a failed disk was tried again with.
+    /// Whether this snapshot is the retry of a failed disk.
     pub(super) fn makes_up(&self) -> bool {
         self.follows_gap
     }
@@ -122,7 +125,7 @@ impl Snapshot {
 }
 
 impl Journal {
-    /// Whether the snapshot has something to do that waits for nothing else.
+    /// Whether the snapshot's next step can run.
     pub(super) fn may_go_on(&self, snapshot: &Snapshot) -> bool {
         match snapshot.stage {
             Stage::Rotate => !self.live.as_ref().is_some_and(Live::has_pending),
@@ -166,13 +169,13 @@ impl Journal {
         self.accounts.is_log_long(bytes, self.life.shards)
     }
 
-    /// Whether a snapshot would be far less to bring to the medium than what the log got since it was synced.
+    /// Whether a snapshot would be much smaller than the part of the log that is not fsynced.
     pub(super) fn is_snapshot_cheaper(&self) -> bool {
         let unsynced = self.live.as_ref().map_or(0, Live::unsynced_bytes);
         self.accounts.is_rewrite_cheaper(unsynced)
     }
 
-    /// The operation of the present stage, if it waits for nothing.
+    /// The operation of the current stage, unless it has to wait.
     pub(super) fn next_of_snapshot(&mut self, datums: &DatumStore) -> Option<Operation> {
         let mut snapshot = self.snapshot.take()?;
         if !self.may_go_on(&snapshot) {
@@ -212,10 +215,10 @@ impl Journal {
         operation
     }
 
-    /// The operation of the present stage is done: which is next.
+    /// Advances to the next stage after an operation has succeeded.
     pub(super) fn on_snapshot_step(&mut self) {
         let Some(mut snapshot) = self.snapshot.take() else {
-            // It was given up meanwhile.
+            // The snapshot was aborted meanwhile.
             return;
         };
         snapshot.stage = match snapshot.stage {
@@ -230,7 +233,7 @@ impl Journal {
         self.snapshot = Some(snapshot);
     }
 
-    /// Has the new live segment take the changes, once none waits for the old one.
+    /// Switches to the new active segment, once nothing is pending for the old one.
     pub(super) fn rotate_if_due(&mut self, now: Now, versions: &VersionClock) {
         let replaces_sync = self.is_snapshot_cheaper();
         let Some(snapshot) = &mut self.snapshot else {
@@ -253,12 +256,12 @@ impl Journal {
         }
         self.accounts.on_log_begun();
         let mut live = Live::new(&self.header(segment), versions.highest());
-        // The ceilings of the older segments go with them.
+        // The version limits in the older segments are removed with them.
         self.ceiling.raise(versions.reserve(now), &mut live);
         self.live = Some(live);
     }
 
-    /// A snapshot has failed: its file goes, unless a manifest may name it.
+    /// Cleans up a failed snapshot: its file is removed, unless a manifest may list it.
     pub(super) fn give_up(&mut self, snapshot: Snapshot) {
         match snapshot.segment() {
             Some(segment) if snapshot.stage == Stage::Replace => {
@@ -322,7 +325,7 @@ fn sync(segment: u64) -> Operation {
     }
 }
 
-/// Appends datums until the slice is full; true if none is left.
+/// Appends datums until the slice is full. Returns true if none is left.
 fn append_slice(
     cursor: &mut Cursor,
     datums: &DatumStore,

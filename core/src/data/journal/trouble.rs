@@ -1,4 +1,5 @@
-//! A disk that is slow or fails: pushes go on without it, and what follows counts once a snapshot is complete.
+//! Handles a slow or failed disk. Pushes continue without it, and after a failure the journal is
+//! valid again once a snapshot completes.
 
 use crate::machine::Instant;
 
@@ -9,12 +10,12 @@ use super::snapshot::Snapshot;
 use super::{Failure, Journal, Report};
 
 impl Journal {
-    /// What is wrong with it, for whoever asks after its health.
+    /// Why the journal is degraded, for health checks.
     pub fn trouble(&self) -> Option<String> {
         self.gate.condition.trouble()
     }
 
-    /// Why nothing of it counts, if the disk fails; of a disk that is only slow all does.
+    /// The error, if the disk has failed. A disk that is only slow loses nothing and has no error.
     pub fn failure(&self) -> Option<&str> {
         match &self.gate.condition {
             Condition::Failed { error, .. } => Some(error),
@@ -22,7 +23,7 @@ impl Journal {
         }
     }
 
-    /// A write that takes too long is not waited for any more, and one before which too much waits counts as failed.
+    /// Stops waiting for a slow write, and fails the journal if too much is pending behind it.
     pub(super) fn notice_delay(&mut self, now: Instant) {
         self.reports.extend(self.gate.notice_delay(now));
         if let Some(failure) = self.gate.notice_stall(now, self.pending_bytes()) {
@@ -30,11 +31,12 @@ impl Journal {
         }
     }
 
-    /// Nothing that was written counts any more, until a snapshot is complete.
+    /// Marks the journal as failed until a snapshot completes.
     pub(super) fn fail(&mut self, now: Instant, failure: Failure) {
         let retry_at = self.gate.condition.retry_at();
         if retry_at.is_some_and(|retry_at| now < retry_at) {
-            // What was under way when the disk failed ends so, too.
+            // Operations that were in flight at the first failure fail too. They are not new
+            // failures.
             return;
         }
         if retry_at.is_none() {
@@ -47,7 +49,8 @@ impl Journal {
             if snapshot.as_ref().is_some_and(Snapshot::closes_gap) {
                 self.shelf.discard(live.segment());
             } else {
-                // The segment stays until a snapshot is complete: up to its damage it is sound.
+                // The segment stays until a snapshot completes, because it is valid up to the
+                // failure.
                 self.shelf.name(live.segment(), live.written());
             }
         }
@@ -65,8 +68,8 @@ impl Journal {
         }
     }
 
-    /// A disk that the log itself has filled has no room for what is left of it unless the log goes first: most of it is outdated, and
-    /// what it knows does not count without caution any more.
+    /// Discards the log if it has filled the disk and leaves no space for a snapshot. Most of it is
+    /// outdated, and the gap marker already flags it as incomplete.
     fn make_room(&mut self, now: Instant) {
         if self.mark == Mark::Set && self.accounts.is_mostly_dead(self.shelf.bytes()) {
             self.shelf.discard_all();

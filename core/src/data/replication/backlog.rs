@@ -1,5 +1,6 @@
-//! Copies that wait for their turn. Of all that a node is to get, only so much is under way at a time as it takes in soon, and what nobody waits for
-//! goes at a slow pace: whatever changes goes the same way, and would wait behind the rest.
+//! Flow control for slot snapshots. The bytes in flight to each node are limited, and snapshots
+//! that nothing waits for are paced. Live changes share the same link, and would otherwise queue
+//! behind them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,32 +10,32 @@ use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::NodeId;
 
-/// What each other node is to get.
+/// The snapshots to send, by node.
 #[derive(Debug, Default)]
 pub(super) struct Backlog(BTreeMap<NodeId, Queue>);
 
 #[derive(Debug, Default)]
 struct Queue {
-    /// Somebody waits until these are there.
+    /// Snapshots that a message to a session waits for.
     urgent: BTreeSet<Slot>,
     others: BTreeSet<Slot>,
-    /// When the next of them may go.
+    /// When the next paced snapshot may be sent.
     others_at: Instant,
     under_way: BTreeMap<Slot, Copying>,
     bytes: usize,
 }
 
-/// A copy that was sent and has not arrived.
+/// A snapshot that was sent and is not acknowledged.
 #[derive(Debug)]
 struct Copying {
     attempt: u64,
     bytes: usize,
-    /// It counts as lost then, which its owner notices otherwise.
+    /// When it stops counting as in flight. The owner detects the loss by other means.
     until: Instant,
 }
 
 impl Backlog {
-    /// This node is to get a copy, whatever it had.
+    /// Queues a snapshot for a node, replacing any that is queued or in flight for the slot.
     pub(super) fn add(&mut self, node: NodeId, slot: Slot, is_urgent: bool) {
         let queue = self.0.entry(node).or_default();
         queue.forget(slot);
@@ -45,7 +46,7 @@ impl Backlog {
         };
     }
 
-    /// Somebody waits for the copies of this slot.
+    /// Makes the queued snapshots of a slot urgent.
     pub(super) fn hurry(&mut self, slot: Slot) {
         for queue in self.0.values_mut() {
             if queue.others.remove(&slot) {
@@ -54,7 +55,7 @@ impl Backlog {
         }
     }
 
-    /// The copy whose turn it is.
+    /// Takes the next snapshot that may be sent.
     pub(super) fn next(&mut self, now: Instant) -> Option<(NodeId, Slot)> {
         self.0.iter_mut().find_map(|(&node, queue)| {
             queue.give_up_late(now);
@@ -73,7 +74,7 @@ impl Backlog {
         })
     }
 
-    /// It was sent.
+    /// Records that a snapshot was sent.
     pub(super) fn sent(
         &mut self,
         now: Instant,
@@ -95,7 +96,7 @@ impl Backlog {
         queue.under_way.insert(slot, copying);
     }
 
-    /// It has arrived.
+    /// Records that a snapshot was acknowledged.
     pub(super) fn arrived(&mut self, node: NodeId, slot: Slot, attempt: u64) {
         if let Some(queue) = self.0.get_mut(&node)
             && queue
@@ -107,7 +108,7 @@ impl Backlog {
         }
     }
 
-    /// Only these nodes are to get this slot.
+    /// Drops the snapshots of a slot for all nodes that do not match.
     pub(super) fn keep(&mut self, slot: Slot, is_meant: impl Fn(NodeId) -> bool) {
         self.0.retain(|&node, queue| {
             if !is_meant(node) {
@@ -117,7 +118,7 @@ impl Backlog {
         });
     }
 
-    /// When the next copy has its turn, if one waits.
+    /// When the next queued snapshot may be sent, if there is one.
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         let waiting = self.0.values().filter(|queue| queue.is_waiting());
         let next = waiting.filter_map(|queue| {

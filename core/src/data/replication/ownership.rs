@@ -1,11 +1,13 @@
-//! How far this node is with one slot that it owns: whether it may speak, who has copies, and what waits for the first of them.
+//! The state of a slot that this node owns: the phase of its takeover, its replicas, and the
+//! messages that wait for the first replica.
 //!
 //! ```text
-//! taken over unplanned: declaring ──► complete      once every living session has said what it claims
-//! taken over planned:   following ──► complete      once the last owner has sealed its stream and all of that is here
+//! failover:     resyncing ──► complete    once every live session has resent its claims
+//! planned move: following ──► complete    once the previous owner's sealed stream has fully arrived
 //! ```
 //!
-//! Only a complete owner tells anything, and only what the first replica has: whoever takes over next has all that was ever told.
+//! Only a complete owner sends anything to sessions, and only what the first replica has. The next
+//! owner therefore has everything that was ever sent.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -22,33 +24,33 @@ use crate::model::version::DatumVersion;
 use super::previous_replicas::Keepers;
 use crate::data::outbox::PendingInterest;
 
-/// How far the owner of a slot is.
+/// The phase of a slot's owner.
 #[derive(Debug)]
 pub(super) enum Mode {
-    /// It waits for the word of every living session.
+    /// The owner waits for a resync from every live session.
     Declaring {
-        /// Who has given it, and in which life.
+        /// The sessions that have resynced, with their incarnations.
         declared: BTreeMap<NodeId, Incarnation>,
-        /// Whoever has not is asked then.
+        /// When the others are asked again.
         ask_at: Instant,
-        /// From then on an owner that has all that was ever told goes on without them.
+        /// From then on, an owner that has everything ever sent stops waiting for them.
         until: Instant,
     },
-    /// It waits for the rest of the last owner's stream.
+    /// The owner waits for the rest of the previous owner's stream.
     Following {
-        /// Where that ends, once it is known.
+        /// The end of that stream, once it is known.
         sealed: Option<Position>,
     },
-    /// It has everything.
+    /// The owner has all data, and serves the slot.
     Complete,
 }
 
-/// What a session says to an owner that may have to wait.
+/// Input from a session, which may have to wait until the owner is complete.
 #[derive(Debug)]
 pub(super) enum Said {
     Told(ToData),
     Declared(Declare),
-    /// All that it would declare, as a sum.
+    /// A digest of everything that the session would resync.
     Summed(Digest),
 }
 
@@ -57,60 +59,61 @@ pub(super) enum Said {
 pub(super) struct Ownership {
     pub(super) counter: Counter,
     pub(super) mode: Mode,
-    /// This node was first replica when it took over: it has all that was ever told.
+    /// This node was the first replica at the takeover, so it has everything that was ever sent.
     pub(super) is_whole: bool,
-    /// Who had the slot and may have more of it.
+    /// The nodes that had the slot before, and may have newer data.
     pub(super) keepers: Keepers,
-    /// The last step that was taken.
+    /// The current position of the replication stream.
     position: Position,
-    /// What is different since, by what it is about.
+    /// The registrations and service versions that changed since that position.
     pub(super) dirty: BTreeSet<(DataInfoId, Option<RegisterId>)>,
     pub(super) streams: Streams,
-    /// What sessions say that only a complete owner takes.
+    /// Session input that waits until the owner is complete.
     held: VecDeque<(Member, Said)>,
-    /// The newest lists that sessions show, where this node may lack something of them.
+    /// The newest lists reported by other nodes, if this node may lack updates.
     shown: BTreeMap<DataInfoId, Shown>,
-    /// The versions that lists had here when it took over, in that case.
+    /// The versions that this node had at the takeover, if it may lack updates.
     pub(super) inherited: BTreeMap<DataInfoId, DatumVersion>,
-    /// Who asked for a list before the owner was complete.
+    /// Requests for lists that arrived before the owner was complete.
     pub(super) asking: Vec<PendingInterest>,
-    /// What is said once the first replica has this position.
+    /// Messages to sessions, each waiting until the first replica has its position.
     waiting: VecDeque<(Position, Member, ToSession)>,
-    /// How many of that are notices.
+    /// The number of notices among them.
     notices_waiting: usize,
-    /// Changed while a notice waits: told together behind it.
+    /// Services that changed while a notice was waiting. Their changes are merged into the next
+    /// one.
     pub(super) untold: BTreeSet<DataInfoId>,
 }
 
-/// Who gets copies of a slot.
+/// The replication streams of a slot.
 #[derive(Debug, Default)]
 pub(super) struct Streams {
     all: Vec<Stream>,
     first: Option<NodeId>,
     learner: Option<(NodeId, Epoch)>,
-    /// The learner was level: from then on it is waited for as well.
+    /// The learner has caught up, so messages wait for it as well as for the first replica.
     waits_for_both: bool,
     attempts: u64,
 }
 
-/// The copy that one node gets.
+/// The replication stream to one node.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stream {
     pub(super) node: NodeId,
     pub(super) incarnation: Incarnation,
     pub(super) attempt: u64,
-    /// It had its turn: it gets each step from there on.
+    /// The snapshot was sent, so the node gets every later change.
     is_sent: bool,
     has: Option<Position>,
 }
 
 impl Ownership {
-    /// How much is said once the first replica has what it is about.
+    /// The number of messages that wait for a replica.
     pub(super) fn unreplicated_count(&self) -> usize {
         self.waiting.len()
     }
 
-    /// One that begins, with a copy that follows the last owner or without.
+    /// Starts an ownership. `has_replica` is whether this node was following the previous owner.
     pub(super) fn new(now: Instant, row: &Row, has_copy: bool) -> Self {
         Self {
             counter: row.counter,
@@ -137,7 +140,8 @@ impl Ownership {
         matches!(self.mode, Mode::Complete)
     }
 
-    /// Whether it may go on without those who have not declared: whoever was no first replica may lack what only they can tell.
+    /// Whether the owner may stop waiting for resyncs. One that was not the first replica never
+    /// may, because it can lack what only those sessions know.
     pub(super) fn has_waited_enough(&self, now: Instant) -> bool {
         match self.mode {
             Mode::Declaring { until, .. } => self.is_whole && until <= now,
@@ -145,7 +149,7 @@ impl Ownership {
         }
     }
 
-    /// Whether every living session has given its word, and nobody is waited for who may have more.
+    /// Whether every live session has resynced, and no previous replica is still awaited.
     pub(super) fn has_all_there_is(&self, now: Instant, table: &Table) -> bool {
         self.is_declaring() && self.keepers.are_heard(now) && self.mode.undeclared(table).is_empty()
     }
@@ -158,14 +162,16 @@ impl Ownership {
         matches!(self.mode, Mode::Following { .. })
     }
 
-    /// Keeps what a session says until the owner is complete. Beyond the bound it is dropped: the session says it again.
+    /// Queues session input until the owner is complete. Input beyond the limit is dropped, and the
+    /// session resends it.
     pub(super) fn hold(&mut self, session: Member, said: Said) {
         if self.held.len() < limits::HELD_PER_SLOT_MAX {
             self.held.push_back((session, said));
         }
     }
 
-    /// A session shows these lists.
+    /// Merges lists reported by a session or a previous replica, keeping the newest of each
+    /// service.
     pub(super) fn compare(&mut self, shown: Vec<Shown>) {
         for list in shown {
             let newest = self.shown.get(&list.data_info_id).map(|it| it.version);
@@ -176,7 +182,8 @@ impl Ownership {
         }
     }
 
-    /// The newest list of each service that any session shows, with the version that this node had of it.
+    /// Takes the newest reported list of each service, with the version that this node had at the
+    /// takeover.
     pub(super) fn take_shown(&mut self) -> Vec<(Shown, DatumVersion)> {
         let inherited = std::mem::take(&mut self.inherited);
         let shown = std::mem::take(&mut self.shown).into_values();
@@ -189,30 +196,31 @@ impl Ownership {
             .collect()
     }
 
-    /// The owner has everything: gives what was held.
+    /// Marks the owner as complete, and returns the queued input.
     pub(super) fn complete(&mut self) -> VecDeque<(Member, Said)> {
         self.mode = Mode::Complete;
         self.take_held()
     }
 
-    /// What was held, to be looked at again.
+    /// Takes the queued input, to be handled again.
     pub(super) fn take_held(&mut self) -> VecDeque<(Member, Said)> {
         std::mem::take(&mut self.held)
     }
 
-    /// The last step that was taken.
+    /// The current position of the replication stream.
     pub(super) fn position(&self) -> Position {
         self.position
     }
 
-    /// Takes the step to what is different: from where, and what it is.
+    /// Advances the position. Returns the previous position, and what changed since then.
     pub(super) fn step(&mut self) -> (Position, BTreeSet<(DataInfoId, Option<RegisterId>)>) {
         let after = self.position;
         self.position = after.next();
         (after, std::mem::take(&mut self.dirty))
     }
 
-    /// Gives back what may be said at once; what a replica must have first waits.
+    /// Returns the message if it may be sent at once. Otherwise queues it until the replicas have
+    /// caught up.
     pub(super) fn say(&mut self, to: Member, message: ToSession) -> Option<ToSession> {
         let position = if self.dirty.is_empty() {
             self.position
@@ -223,7 +231,8 @@ impl Ownership {
             return Some(message);
         }
         self.notices_waiting += usize::from(message.is_notice());
-        // Bounded by what sessions may have unanswered, and by a notice for each datum and session.
+        // Bounded by the unanswered requests that sessions may have, and by one notice per datum
+        // and session.
         self.waiting.push_back((position, to, message));
         None
     }
@@ -233,7 +242,7 @@ impl Ownership {
         self.notices_waiting > 0
     }
 
-    /// The next of what may be said.
+    /// Takes the next message that does not need to wait any more.
     pub(super) fn pop_said(&mut self) -> Option<(Member, ToSession)> {
         let &(position, ..) = self.waiting.front()?;
         if position > self.position || !self.streams.all_have(position) {
@@ -244,7 +253,8 @@ impl Ownership {
         Some((to, message))
     }
 
-    /// The learner, if it has everything from here on and was not waited for before.
+    /// Returns a report the first time that the learner is in sync. Messages wait for the learner
+    /// from then on.
     pub(super) fn find_level(&mut self, slot: Slot) -> Option<Level> {
         let (node, since) = self.streams.learner?;
         let stream = *self.streams.find(node)?;
@@ -269,7 +279,7 @@ impl Mode {
         }
     }
 
-    /// Who has not given its word yet.
+    /// The sessions that have not resynced yet.
     pub(super) fn undeclared(&self, table: &Table) -> Vec<NodeId> {
         let Self::Declaring { declared, .. } = self else {
             return Vec::new();
@@ -291,8 +301,9 @@ impl Stream {
 }
 
 impl Streams {
-    /// Follows the table: gives those who are to get a copy. `seen` is the table that was followed before: whoever has followed only since a later
-    /// one may have had no place in a table between the two, and then dropped what it had.
+    /// Updates the streams from the table, and returns the nodes that need a snapshot.
+    /// `previous_version` is that of the table applied before. A node that has been a follower only
+    /// since a later table may have been absent from one in between, and dropped its data.
     pub(super) fn follow(&mut self, row: &Row, table: &Table, seen: Epoch) -> Vec<NodeId> {
         let has_seen_all = table.epoch() <= seen.next();
         let may_have_dropped = |node| {
@@ -331,7 +342,7 @@ impl Streams {
         begun
     }
 
-    /// All copies begin anew: gives those who are to get one.
+    /// Restarts all streams, and returns the nodes that need a snapshot.
     pub(super) fn begin_all(&mut self) -> Vec<NodeId> {
         for stream in &mut self.all {
             self.attempts += 1;
@@ -340,7 +351,7 @@ impl Streams {
         self.all.iter().map(|stream| stream.node).collect()
     }
 
-    /// The copy of this node begins anew, if it gets one.
+    /// Restarts the stream to a node, if there is one.
     pub(super) fn begin(&mut self, node: NodeId) -> Option<NodeId> {
         self.attempts += 1;
         let stream = self.all.iter_mut().find(|stream| stream.node == node)?;
@@ -348,7 +359,7 @@ impl Streams {
         Some(node)
     }
 
-    /// The copy of this node has its turn, if it waits for it.
+    /// Marks the node's snapshot as sent and returns its stream, if it was waiting for one.
     pub(super) fn send(&mut self, node: NodeId) -> Option<Stream> {
         let mut streams = self.all.iter_mut();
         let stream = streams.find(|stream| stream.node == node && !stream.is_sent)?;
@@ -356,7 +367,7 @@ impl Streams {
         Some(*stream)
     }
 
-    /// Those who get each step.
+    /// The streams that get every change.
     pub(super) fn sent(&self) -> impl Iterator<Item = &Stream> {
         self.all.iter().filter(|stream| stream.is_sent)
     }
@@ -365,7 +376,7 @@ impl Streams {
         self.all.iter().find(|stream| stream.node == node)
     }
 
-    /// A node says how far its copy is.
+    /// Records the position that a replica has acknowledged.
     pub(super) fn on_has(&mut self, node: NodeId, attempt: u64, position: Position) {
         let mut streams = self.all.iter_mut();
         if let Some(stream) = streams.find(|it| (it.node, it.attempt) == (node, attempt)) {
@@ -373,7 +384,7 @@ impl Streams {
         }
     }
 
-    /// Whether everybody who is waited for has this position.
+    /// Whether every replica that messages wait for has this position.
     fn all_have(&self, position: Position) -> bool {
         let has = |node| self.find(node).is_some_and(|it| it.has >= Some(position));
         let learner = self.learner.filter(|_| self.waits_for_both);

@@ -1,13 +1,15 @@
-//! Who had a slot before it fell to this node, which may lack what they told last: they are asked for what is newer there.
+//! The previous replicas of a slot. A new owner queries them for updates that it missed.
 //!
-//! After all nodes were killed the table does not know who of those that had a slot was the last to speak for it. Their journals do.
+//! After all nodes were killed, the table does not show which of them served the slot last. Their
+//! journals do.
 
 use crate::cluster::slots::{Row, Table};
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::NodeId;
 
-/// Whom an owner waits for before it is complete. They may never come back: not for long.
+/// The nodes that an owner waits for before it is complete. The wait is short, because they may
+/// never come back.
 #[derive(Debug)]
 pub(super) struct Keepers {
     until: Instant,
@@ -17,7 +19,7 @@ pub(super) struct Keepers {
 }
 
 impl Keepers {
-    /// Nobody is waited for where the owner followed the last one until now.
+    /// An owner that was following the previous one waits for no node.
     pub(super) fn new(now: Instant, has_copy: bool) -> Self {
         Self {
             until: if has_copy {
@@ -31,18 +33,18 @@ impl Keepers {
         }
     }
 
-    /// Follows the table: who comes back without what it had is none any more.
+    /// Updates the awaited nodes from the table. A node that came back without its data is dropped.
     pub(super) fn follow(&mut self, row: &Row) {
         let is_silent = |node: &NodeId| !self.heard.contains(node);
         self.awaited = row.rivals().filter(is_silent).collect();
     }
 
-    /// Whether nobody is left who may have more.
+    /// Whether all have responded, or the wait has timed out.
     pub(super) fn are_heard(&self, now: Instant) -> bool {
         self.awaited.is_empty() || self.until <= now
     }
 
-    /// Who is back and is to be asked, each once.
+    /// The nodes that are up and have not been queried yet. Marks them as queried.
     pub(super) fn take_unasked(&mut self, table: &Table) -> Vec<NodeId> {
         let is_due = |node: &NodeId| table.node(*node).is_some() && !self.asked.contains(node);
         let due: Vec<_> = self.awaited.iter().copied().filter(is_due).collect();
@@ -50,7 +52,7 @@ impl Keepers {
         due
     }
 
-    /// What was asked may be lost.
+    /// Allows all nodes to be queried again, because a request may be lost.
     pub(super) fn ask_again(&mut self) {
         self.asked.clear();
     }

@@ -1,42 +1,44 @@
-//! How far the copy of a slot is that this node gets from its owner.
+//! Tracks how much of an owner's replication stream this node has received.
 //!
-//! What comes in parts counts once all of it is there: until then what there was before stays, for it may be all that is left.
+//! A snapshot is applied only when all its parts have arrived. Until then the old data stays,
+//! because it may be the only data left.
 
 use crate::cluster::replication::{Lost, Position, Step, ToReplica};
 use crate::cluster::slots::{Counter, Epoch};
 use crate::model::names::NodeId;
 
-/// A copy that follows an owner.
+/// A replica's progress in the stream of one owner.
 #[derive(Debug)]
 pub(super) struct Copied {
     owner: NodeId,
     pub(super) counter: Counter,
-    /// The newest table by which the owner has this node copy it: this one may not know it yet.
+    /// The newest table version in which the owner saw this node as a replica. This node may not
+    /// have that table yet.
     pub(super) given_by: Epoch,
     attempt: u64,
-    /// Up to where everything is there.
+    /// The position up to which everything has arrived.
     position: Option<Position>,
     staged: Vec<Step>,
     parts: u32,
 }
 
-/// What a message means for a copy.
+/// The result of receiving a replication message.
 #[derive(Debug, PartialEq)]
 pub(super) enum Received {
-    /// There is more to come.
+    /// There is nothing to apply: the message is stale, or more parts follow.
     Nothing,
-    /// Everything there is, in the place of what there was.
+    /// A complete snapshot, which replaces the slot.
     Whole(Vec<Step>),
-    /// What is different.
+    /// Changes to apply.
     Changes(Vec<Step>),
-    /// It is there already.
+    /// The changes were applied before.
     Known,
-    /// Something is missing.
+    /// The stream has a gap.
     Lost(Lost),
 }
 
 impl Copied {
-    /// A copy of which nothing is there.
+    /// Starts with nothing received.
     pub(super) fn new(owner: NodeId, counter: Counter) -> Self {
         Self {
             owner,
@@ -49,22 +51,22 @@ impl Copied {
         }
     }
 
-    /// Whether it follows this ownership.
+    /// Whether this is the stream of this owner and epoch.
     pub(super) fn is_of(&self, owner: NodeId, counter: Counter) -> bool {
         (self.owner, self.counter) == (owner, counter)
     }
 
-    /// Which copy, and up to where everything is there.
+    /// The attempt and the position reached, once a snapshot is complete.
     pub(super) fn progress(&self) -> Option<(u64, Position)> {
         Some((self.attempt, self.position?))
     }
 
-    /// Whether all up to there is in it.
+    /// Whether everything up to this position has arrived.
     pub(super) fn has(&self, position: Position) -> bool {
         self.position >= Some(position)
     }
 
-    /// The owner says something. Gives what is to be kept of it.
+    /// Handles a message from the owner, and returns what to apply.
     pub(super) fn receive(&mut self, message: ToReplica) -> Received {
         match message {
             ToReplica::Part {

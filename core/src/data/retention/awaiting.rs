@@ -1,10 +1,13 @@
-//! Publishers known from before a restart: they are served at once and await their client, for a grace.
+//! The restart grace period of a single node. Replayed publishers are served at once, and await
+//! their clients.
 //!
-//! Clients need up to ten seconds to find a restarted server again. Who has not come back when the grace ends is gone, unless most are
-//! missing: then it is rather the network that is not back, and the grace is extended.
+//! Clients need up to ten seconds to find a restarted server. Publishers that are not back when the
+//! period ends are removed. If most are missing, the network is the more likely cause, and the
+//! period is extended.
 //!
-//! If the machine itself went down, what was changed last may never have reached the disk. The lists that then may be older than what
-//! subscribers hold are withheld until everybody in them is back, for a shorter time.
+//! After a power loss, the last changes may not have reached the disk, so a list may be older than
+//! what subscribers hold. Each list is then withheld until all its publishers are back, up to a
+//! shorter timeout.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,14 +19,14 @@ use crate::model::version::DatumVersion;
 
 use crate::data::datum::Datum;
 
-/// Who awaits whom, and until when.
+/// The awaited services and the deadlines.
 #[derive(Debug)]
 pub(in crate::data) struct Awaiting {
-    /// The services that had publishers; taken from the end when the grace is over.
+    /// The services that had publishers. They are popped one by one when the period ends.
     services: Vec<DataInfoId>,
     replayed: usize,
     grace: Duration,
-    /// None until clients can reach the shard.
+    /// `None` until clients can reach the shard.
     until: Option<Instant>,
     extended_until_max: Instant,
     is_extended: bool,
@@ -31,29 +34,29 @@ pub(in crate::data) struct Awaiting {
     withheld: Option<Withheld>,
 }
 
-/// Lists that are shown to nobody yet.
+/// The requests for withheld lists.
 #[derive(Debug)]
 struct Withheld {
     until: Option<Instant>,
     asking: BTreeMap<DataInfoId, Asking>,
 }
 
-/// Who asked for a list, and which version of it they have.
+/// The sessions that requested a list, with the version that each has.
 pub(in crate::data) type Asking = BTreeMap<Member, DatumVersion>;
 
-/// What the end of a grace means.
+/// One step of ending the grace period.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::data) enum End {
-    /// It goes on: too many are missing.
+    /// The period is extended, because too many publishers are missing.
     Extended,
-    /// The publishers of this service that are still awaited are gone.
+    /// The publishers of this service that are still awaited must be removed.
     Expired(DataInfoId),
-    /// All is said.
+    /// All services are settled.
     Over,
 }
 
 impl Awaiting {
-    /// So many publishers of these services await their clients, for so long once these can come.
+    /// Awaits `publishers` publishers of `services` for `grace`, counted from `start`.
     pub(in crate::data) fn new(
         grace: Duration,
         services: Vec<DataInfoId>,
@@ -76,7 +79,7 @@ impl Awaiting {
         }
     }
 
-    /// Clients can come from here on.
+    /// Starts the timers, because clients can reach the shard.
     pub(in crate::data) fn begin(&mut self, now: Instant) {
         self.until = Some(now + self.grace);
         self.extended_until_max = now + self.grace.max(limits::RETURN_GRACE_MAX);
@@ -85,24 +88,25 @@ impl Awaiting {
         }
     }
 
-    /// How many there were at first.
+    /// The number of publishers awaited at the start.
     pub(in crate::data) fn replayed(&self) -> usize {
         self.replayed
     }
 
-    /// Whether the grace goes on because most of them are missing.
+    /// Whether the period is extended because most publishers are missing.
     pub(in crate::data) fn is_extended(&self) -> bool {
         self.is_extended && !self.is_over
     }
 
-    /// When something ends.
+    /// When withheld lists are released or, if there are none, when the period ends.
     pub(in crate::data) fn next_timeout(&self) -> Option<Instant> {
         self.withheld
             .as_ref()
             .map_or(self.until, |withheld| withheld.until)
     }
 
-    /// Whether this list is shown to nobody yet. One of which nothing is known may have been lost as a whole.
+    /// Whether this list is withheld. That includes an unknown service, which may have been lost
+    /// entirely.
     pub(in crate::data) fn withholds(&self, datum: &Datum) -> bool {
         self.withheld.is_some() && !datum.is_whole_again
     }
@@ -112,7 +116,7 @@ impl Awaiting {
         self.withheld.is_some()
     }
 
-    /// Somebody asks for a list that is withheld.
+    /// Queues a request for a withheld list.
     pub(in crate::data) fn withhold_answer(
         &mut self,
         session: Member,
@@ -125,7 +129,7 @@ impl Awaiting {
         }
     }
 
-    /// Who asked does no more.
+    /// Drops a queued request.
     pub(in crate::data) fn no_answer(&mut self, session: Member, data_info_id: &DataInfoId) {
         if let Some(withheld) = &mut self.withheld
             && let Some(asking) = withheld.asking.get_mut(data_info_id)
@@ -134,12 +138,13 @@ impl Awaiting {
         }
     }
 
-    /// Everybody in this list is back: who asked for it.
+    /// Takes the requests for a list whose publishers are all back.
     pub(in crate::data) fn release(&mut self, data_info_id: &DataInfoId) -> Option<Asking> {
         self.withheld.as_mut()?.asking.remove(data_info_id)
     }
 
-    /// The next list that was withheld long enough; none if nothing is to be shown at `now`.
+    /// After the timeout, takes the next withheld list and its requests. Ends the withholding when
+    /// none is left.
     pub(in crate::data) fn release_next(&mut self, now: Instant) -> Option<(DataInfoId, Asking)> {
         let withheld = self
             .withheld
@@ -152,7 +157,8 @@ impl Awaiting {
         next
     }
 
-    /// What the end of the grace means where so many are still awaited, a step at a time; nothing before it ends, or while a list is withheld.
+    /// The next step of ending the period, given the number of publishers still awaited. Returns
+    /// `None` before the deadline, and while lists are withheld.
     pub(in crate::data) fn end(&mut self, now: Instant, left: usize) -> Option<End> {
         let until = self.until.filter(|until| *until <= now)?;
         if self.withheld.is_some() {

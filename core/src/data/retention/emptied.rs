@@ -1,4 +1,5 @@
-//! Services without publishers, whose versions are remembered: clients hold lists of them, and ignore whatever is not above.
+//! The expiry of services without publishers. Their versions are remembered for a while, because
+//! clients still hold lists of them and ignore any version that is not higher.
 
 use std::collections::BTreeSet;
 
@@ -9,10 +10,11 @@ use crate::model::names::DataInfoId;
 use crate::data::datum::Datum;
 use crate::data::datums::DatumStore;
 
-/// What one takes beside its name: the datum, its place in the tables, its turn to be forgotten.
+/// The memory of an empty service apart from its name: the datum, its table entries and its entry
+/// here.
 const OVERHEAD_BYTES: usize = 320;
 
-/// By when they may be forgotten, each once.
+/// The empty datums by expiry time, each once.
 #[derive(Debug, Default)]
 pub(in crate::data) struct Emptied {
     by_time: BTreeSet<(Instant, DataInfoId)>,
@@ -70,7 +72,8 @@ impl Emptied {
         self.by_time.first().map(|&(until, _)| until)
     }
 
-    /// Takes the next one out that is to be forgotten: its time is over, or all together take too much memory.
+    /// Takes the next datum to drop, if it has expired or all of them together take too much
+    /// memory.
     fn pop_due(&mut self, now: Instant) -> Option<DataInfoId> {
         let is_over = self.next_timeout()? <= now;
         if !is_over && self.bytes <= limits::EMPTY_DATUMS_BYTES_MAX {

@@ -1,4 +1,4 @@
-//! Several sessions say something of one registration id: all of it is kept, and one is shown.
+//! Tests of several sessions claiming one registration id: all claims are kept, and one is listed.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::model::names::{NodeId, RegisterId};
 use crate::model::publisher::{Order, Publisher};
 use crate::model::version::DatumVersion;
 
-/// What a session of this node says, on a connection with this stamp, at this time of its client.
+/// A claim from a session on `node`, with the given client timestamp and connection stamp.
 fn claim(node: u64, version: i64, timestamp: i64, stamp: u64, text: &str) -> Publisher {
     let mut publisher = publisher("a", version, 1, text);
     publisher.holder.node = NodeId(node);
@@ -35,14 +35,14 @@ fn taken_back(publisher: &Publisher) -> Removal {
     removal
 }
 
-/// The node whose claim is shown.
+/// The node whose claim is listed.
 fn shown(shard: &Shard) -> Option<u64> {
     let datum = shard.data.datum(&id("s"))?;
     let publisher = datum.find(&RegisterId::new("a"))?;
     Some(publisher.holder.node.0)
 }
 
-/// The removals that were named as reasons, in this turn.
+/// The tombstones given as reasons for refusals in this turn.
 fn refused(shard: &mut Shard) -> Vec<Order> {
     let said = shard.turn();
     let done = said.into_iter().filter_map(|(_, message)| match message {

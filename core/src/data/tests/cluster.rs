@@ -1,4 +1,5 @@
-//! Shards of several nodes that own, copy and hand over one slot. What they say to each other arrives when the test says so.
+//! Tests of several nodes that own, replicate and hand over one slot. The test controls when their
+//! messages arrive.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -30,7 +31,7 @@ const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 const C: NodeId = NodeId(3);
 const ALL: [NodeId; 3] = [A, B, C];
-/// The life of every process, unless the test begins another.
+/// The incarnation of every process, unless a test starts another.
 const LIFE: Incarnation = Incarnation(7);
 
 struct Nodes {
@@ -39,17 +40,17 @@ struct Nodes {
     epoch: u64,
     row: Row,
     lives: Vec<(NodeId, Incarnation)>,
-    /// From, to, what.
+    /// Messages in flight: sender, receiver, message.
     net: VecDeque<(NodeId, NodeId, Box<Parcel>)>,
-    /// Owner, session, what.
+    /// Messages to sessions: owner, session, message.
     said: Vec<(NodeId, NodeId, ToSession)>,
     reports: Vec<OwnerReport>,
-    /// Sessions that were asked for their word.
+    /// The sessions that were asked to resync.
     asked: Vec<NodeId>,
 }
 
 impl Nodes {
-    /// `A` owns the slot, and `B` has the first copy. All sessions have declared that there is nothing.
+    /// `A` owns the slot, and `B` is the first replica. All sessions have sent an empty resync.
     fn new() -> Self {
         let mut nodes = Self {
             datas: Vec::new(),
@@ -116,7 +117,7 @@ impl Nodes {
         Arc::new(Table::new(epoch, nodes.collect(), sessions.collect(), rows))
     }
 
-    /// Meta commits a table, which these nodes learn.
+    /// Commits a table, and delivers it to the given nodes.
     fn commit(&mut self, learn: &[NodeId], change: impl FnOnce(&mut Row)) {
         change(&mut self.row);
         self.epoch += 1;
@@ -165,7 +166,7 @@ impl Nodes {
         self.take(node, out);
     }
 
-    /// Everybody ends the turn, and what they say to each other arrives, until nobody says anything.
+    /// Ends the turn on all nodes, and delivers messages until none is left.
     fn deliver(&mut self) {
         ALL.into_iter().for_each(|node| self.turn(node));
         while let Some((from, to, parcel)) = self.net.pop_front() {
@@ -178,7 +179,7 @@ impl Nodes {
         self.table().slot_of(&id("s"))
     }
 
-    /// The session of a node says something to an owner.
+    /// Sends a message from a node's session to an owner.
     fn say(&mut self, session: NodeId, owner: NodeId, content: Content) {
         let (slot, member) = (
             self.slot(),
@@ -249,7 +250,7 @@ impl Nodes {
         self.say(session, self.row.owner, Content::ToData(remove));
     }
 
-    /// A session says in sums what it publishes in these slots.
+    /// Sends a session's digests for a range of slots.
     fn compare(&mut self, session: NodeId, slots: [Slot; 2], published: &[Publisher]) {
         let mut digest = Digest::default();
         published.iter().for_each(|publisher| digest += publisher);
@@ -279,7 +280,7 @@ impl Nodes {
         publishers.map(|it| it.register_id.to_string()).collect()
     }
 
-    /// The tokens that this owner answered, which are forgotten.
+    /// The tokens that this owner has acknowledged. Clears the recorded messages.
     fn done(&mut self, owner: NodeId) -> Vec<u64> {
         let said = std::mem::take(&mut self.said).into_iter();
         let done = said.filter_map(|(from, _, message)| match message {
@@ -289,7 +290,7 @@ impl Nodes {
         done.collect()
     }
 
-    /// `A` is down, and `B` succeeds.
+    /// `A` is down, and `B` takes over.
     fn a_is_down(&mut self, learn: &[NodeId]) {
         self.lives.retain(|(node, _)| *node != A);
         self.commit(learn, |row| {
@@ -300,7 +301,7 @@ impl Nodes {
     }
 }
 
-/// What a killed process finds in its journal.
+/// A shard recovered from the journal of a killed process.
 fn replayed(version: i64) -> Data {
     let mut data = Data::new(Seed(1), DatumVersion::NOTHING_KNOWN, Journal::off());
     let publisher = Publisher {
@@ -406,7 +407,7 @@ fn a_silent_session_is_waited_for_only_by_who_may_lack_something() {
     }
 }
 
-/// All were killed. `B` is back and owns the slot; `A`, which had more of it, is not.
+/// All nodes were killed. `B` is back and owns the slot. `A`, which had newer data, is still down.
 fn killed() -> Nodes {
     let mut nodes = Nodes::new();
     nodes.datas = vec![replayed(2), replayed(1), replayed(1)];
@@ -633,7 +634,7 @@ fn a_copy_that_comes_before_its_table_outlives_the_tables_in_between() {
     };
     nodes.commit(&ALL, |row| row.followers = vec![learns(1)]);
     nodes.deliver();
-    // `C` hears later that it was taken out, and that it learns again.
+    // `C` learns only later that it was removed, and that it is a learner again.
     nodes.commit(&[A, B], |row| row.followers.clear());
     let out = nodes.table();
     nodes.commit(&[A, B], |row| row.followers = vec![learns(3)]);

@@ -1,4 +1,4 @@
-//! A shard with a disk that a test rules: what it is told to do is done when the test says so.
+//! Tests of a shard with a simulated disk, whose operations complete when the test decides.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -12,13 +12,13 @@ use crate::data::journal::{Durability, Failure, File, Former, Lane, Life, Operat
 use crate::model::clients::Clients;
 use crate::model::names::Interner;
 
-/// What is in the kernel, and what is on the medium.
+/// The files in the page cache, and on stable storage.
 #[derive(Clone)]
 pub(super) struct Disk {
     pub(super) kernel: BTreeMap<File, Vec<u8>>,
     pub(super) medium: BTreeMap<File, Vec<u8>>,
     pub(super) is_full: bool,
-    /// Where it is full, there is not even room for an empty file.
+    /// When the disk is full, even an empty file does not fit.
     pub(super) is_strict: bool,
     pub(super) capacity: usize,
     synced_bytes: usize,
@@ -88,7 +88,7 @@ impl Disk {
     }
 }
 
-/// A shard whose disk works when `work` is called.
+/// A shard whose disk operations complete when `work` is called.
 pub(super) struct Node {
     pub(super) data: Data,
     pub(super) now: Now,
@@ -99,11 +99,11 @@ pub(super) struct Node {
 }
 
 pub(super) const BOOT: [u8; 16] = [1; 16];
-/// As many as make a shard's share of the disk small.
+/// Enough shards to make each one's share of the disk small.
 const SHARDS: u16 = 64;
 
 impl Node {
-    /// A node on an empty disk that is ready.
+    /// A ready node on an empty disk.
     pub(super) fn new() -> Self {
         Self::start(
             Disk::default(),
@@ -113,7 +113,7 @@ impl Node {
         )
     }
 
-    /// Starts on what is on this disk.
+    /// Starts a node from the contents of a disk.
     pub(super) fn start(disk: Disk, now: Now, boot_id: [u8; 16], durability: Durability) -> Self {
         let mut node = Self::prepare(disk, now, boot_id, durability);
         node.data.serve(now.monotonic);
@@ -121,7 +121,7 @@ impl Node {
         node
     }
 
-    /// One that nobody can reach yet.
+    /// A node that clients cannot reach yet.
     pub(super) fn prepare(disk: Disk, now: Now, boot_id: [u8; 16], durability: Durability) -> Self {
         let (former, replayed) = replay(&disk);
         let life = Life {
@@ -156,7 +156,7 @@ impl Node {
         node
     }
 
-    /// The process is killed, a moment after the last change: what the kernel has stays.
+    /// Kills and restarts the process shortly after the last change. The page cache survives.
     pub(super) fn kill(mut self) -> Self {
         self.pass(limits::JOURNAL_GATHER_MAX);
         self.kill_at_once()
@@ -171,7 +171,7 @@ impl Node {
         )
     }
 
-    /// The power is cut: what is on the medium stays.
+    /// Cuts the power and restarts. Only fsynced data survives.
     pub(super) fn cut_power(self) -> Self {
         let disk = Disk {
             kernel: self.disk.medium.clone(),
@@ -212,12 +212,12 @@ impl Node {
         }
     }
 
-    /// The disk does what it was asked to.
+    /// Completes the pending disk operations.
     pub(super) fn work(&mut self) {
         (0..self.asked.len()).for_each(|_| self.work_once());
     }
 
-    /// A turn, and one operation of the disk; false if nothing is due.
+    /// Runs one turn and one disk operation. Returns false if nothing is due.
     pub(super) fn step(&mut self) -> bool {
         self.turn();
         let next = self.data.next_timeout();
@@ -226,7 +226,7 @@ impl Node {
         is_due
     }
 
-    /// The disk does the next operation, if there is one.
+    /// Completes the next disk operation, if there is one.
     fn work_once(&mut self) {
         if let Some((lane, operation)) = self.asked.pop_front() {
             let (result, buffer) = self.disk.perform(operation);
@@ -238,7 +238,7 @@ impl Node {
         }
     }
 
-    /// Turns and the disk's work until nothing is due.
+    /// Runs turns and disk operations until nothing is due.
     pub(super) fn settle(&mut self) {
         for _ in 0..10_000 {
             self.turn();
@@ -293,7 +293,7 @@ impl Node {
         });
     }
 
-    /// What was told of lists since this was asked last: version and how many publishers it speaks of.
+    /// The notices and snapshots since the last call, each as its version and number of entries.
     pub(super) fn told(&mut self) -> Vec<(DatumVersion, usize)> {
         let told = self.said.drain(..).filter_map(|said| match said {
             ToSession::Notice { to, changes, .. } => Some((to, changes.len())),
@@ -476,7 +476,7 @@ fn a_disk_that_is_full_stops_nothing_and_when_it_has_room_all_is_there_again() {
         Some("no space left")
     );
     node.pass(Duration::from_secs(100));
-    // Killed now, it knows at least what it knew before.
+    // If killed at this point, the node keeps at least what it had before the failure.
     let early = Node::start(
         Disk {
             is_full: false,
@@ -536,7 +536,8 @@ fn a_log_is_replaced_by_what_is_left_of_it() {
     );
 }
 
-/// A shard whose ten publishers were on the medium once, and have changed so often since that a snapshot is due in place of a sync.
+/// A shard whose ten publishers were fsynced once, and have changed so often since that a snapshot
+/// replaces the next fsync.
 fn often_changed() -> Node {
     let mut node = Node::new();
     let text = "x".repeat(20_000);
@@ -557,7 +558,7 @@ fn often_changed() -> Node {
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 const LAST_ROUND: u32 = 27;
 
-/// Publishers of the service that have the text of this round.
+/// The number of publishers that have the text of this round.
 fn of_round(node: &Node, round: u32) -> usize {
     let text = format!("{round:02}");
     let listed = listed(node).into_iter();
@@ -625,7 +626,7 @@ fn changes_during_a_snapshot_win_over_it() {
     for number in 0..1_100 {
         node.put("s", publisher(&format!("p{number:04}"), 1, 1, &text));
     }
-    // Half of the log is dead now.
+    // Half of the log becomes dead.
     for number in 0..1_100 {
         node.put(
             "s",
@@ -681,7 +682,7 @@ fn what_was_under_way_when_a_disk_failed_is_no_second_failure() {
     let mut node = Node::new();
     node.put("s", publisher("a", 1, 1, "one"));
     node.pass(limits::JOURNAL_GATHER_MAX);
-    // A sync is under way, and a write.
+    // An fsync and a write are in flight.
     node.now.monotonic = node.now.monotonic + Duration::from_secs(1);
     node.turn();
     node.put("s", publisher("b", 1, 1, "two"));

@@ -1,4 +1,5 @@
-//! Many connections end at once: most likely their clients are on their way back.
+//! Tests of list protection: when many connections close at once, their clients are probably
+//! reconnecting.
 
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use crate::model::version::DatumVersion;
 
 const MS: Duration = Duration::from_millis(1);
 
-/// A watched list of so many, each on a connection of its own.
+/// A watched list of publishers, each on its own connection.
 fn list_of(publishers: u32) -> Shard {
     let mut shard = Shard::new();
     shard.data = shard.data.protecting(PROTECT);
@@ -31,7 +32,7 @@ fn close(shard: &mut Shard, slots: std::ops::Range<u32>) {
     }
 }
 
-/// How many changes each notice of this turn carried.
+/// The number of changes in each notice of this turn.
 fn notices(shard: &mut Shard) -> Vec<usize> {
     let said = shard.turn();
     let notices = said.iter().filter_map(|(_, message)| match message {

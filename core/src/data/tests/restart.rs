@@ -1,4 +1,4 @@
-//! What a shard shows after its process was killed or its machine lost its power.
+//! Tests of what a shard serves after a kill or a power loss.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -150,7 +150,7 @@ fn versions_grow_over_a_kill_and_a_power_cut_though_the_clock_goes_back_an_hour(
         node.put("s", publisher("b", 1, 1, if power { "two" } else { "one" }));
         node.settle();
         assert!(node.version("s") > last);
-        // Nothing of this is on the medium.
+        // None of this is fsynced.
         node.put("s", publisher("c", 1, 1, if power { "two" } else { "one" }));
         node.turn();
         node.work();
@@ -178,7 +178,7 @@ fn after_a_power_cut_a_list_is_withheld_until_it_is_whole() {
     }
     node.settle();
     node.pass(Duration::from_secs(2));
-    // Shown, and lost with the power.
+    // This is visible, and then lost with the power.
     node.put("s", publisher("c", 1, 1, "c"));
     node.turn();
     node.work();

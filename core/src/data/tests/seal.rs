@@ -1,4 +1,4 @@
-//! An orderly end: everything is on the medium, whatever the disk did before.
+//! Tests of a clean shutdown: everything is fsynced, even after a disk failure.
 
 use std::time::Duration;
 
@@ -21,7 +21,8 @@ fn an_orderly_end_is_sealed_on_the_medium() {
     assert_eq!(sealed.services.len(), 1);
 }
 
-/// A shard with a publisher that its disk, which has room again, does not know of.
+/// A shard with a publisher that was not written because the disk was full. The disk has space
+/// again.
 fn just_healed() -> Node {
     let mut node = Node::new();
     node.put("s", publisher("a", 1, 1, "one"));

@@ -1,4 +1,4 @@
-//! A disk that does not do what a journal wants, and a journal that does not take for such a disk what is none.
+//! Tests of a slow or failing disk, and of heavy load that must not be mistaken for one.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use super::*;
 use crate::data::Report;
 use crate::data::journal::{Durability, File};
 
-/// As long as a frame lets it be.
+/// The largest publisher that fits in a frame.
 fn large(register_id: &str) -> Publisher {
     publisher(
         register_id,
@@ -24,7 +24,7 @@ fn many_large_publishers_in_one_turn_are_no_trouble_of_the_disk() {
         node.put("s", large(&format!("p{number}")));
     }
     node.turn();
-    // While that is written, others come.
+    // More publishers arrive during that write.
     for number in 5..10 {
         node.put("s", large(&format!("p{number}")));
     }
@@ -83,7 +83,7 @@ fn what_is_live_is_counted_where_only_the_application_changes() {
     assert_eq!(node.data.journal().live_bytes(), 0);
 }
 
-/// A node whose disk fails for so long that it has shown what is in no log.
+/// A node that has pushed a change which its full disk could not write.
 fn on_a_full_disk(is_strict: bool) -> Node {
     let mut node = Node::new();
     node.interest("s");
@@ -97,7 +97,7 @@ fn on_a_full_disk(is_strict: bool) -> Node {
     node
 }
 
-/// The same process again, on the same disk, which has room by now.
+/// Restarts the process on the same disk, which has space again.
 fn started_again(node: &Node) -> Node {
     let mut disk = node.disk.clone();
     disk.is_full = false;
@@ -113,7 +113,7 @@ fn a_kill_while_the_disk_fails_is_followed_by_the_caution_of_a_loss_of_power() {
 
         let mut again = started_again(&node);
 
-        // What is there is outdated: nobody is shown it as news.
+        // The replayed list is outdated, so it is withheld.
         again.interest("s");
         again.settle();
         assert_eq!(again.told(), [], "strict: {is_strict}");
@@ -145,7 +145,7 @@ fn the_mark_of_a_gap_goes_once_there_is_none() {
 fn the_mark_of_a_gap_stays_until_the_next_life_has_made_up_for_it() {
     let again = started_again(&on_a_full_disk(false));
     assert!(!again.data.journal().is_complete());
-    // Killed before everybody is back.
+    // The process is killed before all publishers are back.
     let mut third = started_again(&again);
     assert!(!third.data.journal().is_complete());
 
@@ -161,7 +161,7 @@ fn the_mark_of_a_gap_stays_until_the_next_life_has_made_up_for_it() {
 fn a_disk_that_the_log_itself_fills_has_room_for_what_is_left_of_it() {
     let text = "x".repeat(2_000);
     let mut node = Node::new();
-    // The log may have 640 KiB beyond twice what is live.
+    // The log may grow to 640 KiB beyond twice the live data.
     node.disk.capacity = 500 << 10;
 
     for round in 0..10 {

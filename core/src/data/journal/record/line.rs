@@ -1,8 +1,9 @@
-//! A record as it is written: without what the record before it in its batch has told.
+//! The encoding of records. Each is a delta against the previous record of its batch.
 //!
-//! Most are of the client and the service of the one before, and little later: both are left out then, numbers are told as the difference, and
-//! strings as what they have of their own. A registration of a text of 64 bytes takes 31 and not 200, to be summed, copied by the kernel, brought
-//! to the medium, and read by the next start.
+//! Most records have the same client and service as the previous one, and are slightly later.
+//! Client and service are then omitted, numbers are stored as differences, and strings as the bytes
+//! that differ. A registration with 64 bytes of data takes 31 bytes instead of 200, which saves
+//! time in checksumming, kernel copies, fsync and replay.
 
 mod told;
 
@@ -19,7 +20,8 @@ use crate::model::version::DatumVersion;
 use crate::protocol::sofa::Boxes;
 pub use told::Told;
 
-/// [`Record`], with nothing where something is as before. [`Told`] writes it.
+/// A [`Record`] as stored, with `None` for fields that equal the previous record's. `BatchEncoder`
+/// writes it.
 #[derive(Deserialize)]
 enum Line<'a> {
     Put {
@@ -54,7 +56,8 @@ enum Line<'a> {
     Sealed,
 }
 
-/// A publisher of the client and the service of the one before, all its numbers a little more or less: as most are.
+/// The short form of a put, which fits most: the same client and service as the previous record,
+/// and small differences in all numbers.
 #[derive(Deserialize)]
 struct Next<'a> {
     steps: Numbers<i8>,
@@ -65,17 +68,17 @@ struct Next<'a> {
     boxes: Edit<'a>,
 }
 
-/// The numbers of a publisher, or the steps to them from those before.
+/// The numeric fields of a publisher, or their differences from the previous record.
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 struct Numbers<N> {
     version: N,
     client_version: N,
     registered_ms: N,
-    /// From `registered_ms`, as the two are near each other.
+    /// Relative to `registered_ms`, because the two are close.
     timestamp: N,
 }
 
-/// What a reader was told in a batch.
+/// The values of the previous record in the batch being read.
 #[derive(Default)]
 struct Known<'a> {
     service: Option<Service<'a>>,
@@ -84,7 +87,7 @@ struct Known<'a> {
     boxes: Before,
 }
 
-/// Reads a batch: calls `found` with each of its records, of which there is at least one.
+/// Decodes a batch, and calls the callback with each record. A batch has at least one.
 pub fn read(bytes: &[u8], found: impl FnMut(Record<'_>)) -> Result<(), RecordError> {
     let mut error = RecordError::Malformed;
     let lines = Lines {
@@ -97,11 +100,11 @@ pub fn read(bytes: &[u8], found: impl FnMut(Record<'_>)) -> Result<(), RecordErr
     read.map_err(|_| error)
 }
 
-/// Reads a sequence of lines, each when it is wanted.
+/// Decodes the records of a batch one at a time.
 struct Lines<'e, 'a, F> {
     known: Known<'a>,
     found: F,
-    /// What is wrong, if no line is malformed.
+    /// Receives the specific error, which serde cannot carry.
     error: &'e mut RecordError,
 }
 
@@ -139,7 +142,7 @@ impl<'a, F: FnMut(Record<'_>)> Visitor<'a> for Lines<'_, 'a, F> {
 }
 
 impl<'a> Known<'a> {
-    /// The whole record; none if something is as before, and nothing was before.
+    /// Expands a delta to a whole record. Fails if it omits a field that no earlier record has set.
     fn resolve(&mut self, line: Line<'a>) -> Result<Record<'_>, RecordError> {
         match line {
             Line::Put {
@@ -245,12 +248,13 @@ impl From<Numbers<i8>> for Numbers<i64> {
     }
 }
 
-/// The number that a step was told to.
+/// Applies a delta to a number.
 fn sum(from: u64, difference: i64) -> u64 {
     from.wrapping_add_signed(difference)
 }
 
-/// Numbers in as few bytes as they need: most are small, and with eight bytes each a record would have 50 more.
+/// Variable-length integers. Most numbers are small, and at eight bytes each a record would be 50
+/// bytes longer.
 fn options() -> impl Options {
     bincode::DefaultOptions::new()
 }

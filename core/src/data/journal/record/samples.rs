@@ -1,4 +1,4 @@
-//! Registrations of all kinds for the tests of the journal, from a seed.
+//! Generates varied registrations from a seed, for the journal's tests.
 
 use std::net::{Ipv6Addr, SocketAddr};
 
@@ -6,7 +6,7 @@ use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::{Holder, Order, Publisher};
 use crate::protocol::sofa::Boxes;
 
-/// SplitMix64: the same numbers from the same seed, everywhere.
+/// SplitMix64, which gives the same sequence for a seed on every platform.
 pub(crate) struct Random(pub(crate) u64);
 
 impl Random {
@@ -15,13 +15,13 @@ impl Random {
         crate::model::names::mix(self.0)
     }
 
-    /// A number below this one; 0 if there is none.
+    /// A number below `limit`, or 0 if `limit` is 0.
     pub(crate) fn below(&mut self, limit: usize) -> usize {
         usize::try_from(self.next() % limit.max(1) as u64).expect("below a usize")
     }
 }
 
-/// Services with plain and with other names.
+/// A service with an ordinary or an unusual name.
 pub(crate) fn service(number: usize) -> DataInfoId {
     match number % 4 {
         0 => DataInfoId::new(&format!("com.example.Service{number}"), "", "SOFA"),
@@ -31,7 +31,7 @@ pub(crate) fn service(number: usize) -> DataInfoId {
     }
 }
 
-/// A publisher with strings of at most so many units.
+/// A publisher whose strings have at most `units` UTF-16 code units.
 pub(crate) fn publisher(random: &mut Random, number: usize, units: usize) -> Publisher {
     let register_id = match number % 3 {
         0 => format!("client-{number}"),
@@ -62,7 +62,7 @@ fn boxes(random: &mut Random, units: usize) -> Boxes {
     let texts: Vec<Vec<u16>> = (0..count)
         .map(|_| {
             let units = random.below(units / count);
-            // Lone surrogates are legal, and must come back as they were.
+            // Lone surrogates are legal, and must survive a round trip.
             let (lowest, mask): (u16, u16) =
                 [(0x20, 0x3f), (0x20, 0x3f), (0, 0xffff)][random.below(3)];
             let unit = |_| lowest + (random.next() as u16 & mask);

@@ -1,82 +1,84 @@
-//! What stands at the head of a segment: whose it is, and the salt of its checksums.
+//! The segment header: identifies the segment, and holds the salt of its checksums.
 
-/// `RLCLSEG` and a byte that no text has.
+/// `RLCLSEG` and a byte that does not occur in text.
 const MAGIC: [u8; 8] = *b"RLCLSEG\x97";
 /// The format that this build writes, and the only one it reads.
 pub(super) const FORMAT: u16 = 3;
-/// Bytes of a header. Those of later formats are as long, with the same magic, format and checksum in the same places.
+/// The size of a header. Later formats keep this size and the positions of magic, format and
+/// checksum.
 pub(super) const HEADER_BYTES: usize = 56;
 
-/// The head of a segment.
+/// The header of a segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Header {
-    /// The cluster whose data this is.
+    /// The id of the cluster that the data belongs to.
     pub cluster: u64,
-    /// The core that wrote it.
+    /// The core that wrote the segment.
     pub shard: u16,
-    /// Its number among that core's segments; none is used twice.
+    /// The segment's number on that core. No number is used twice.
     pub segment: u64,
-    /// Where its checksums start: known to nobody outside, see `Manifest::salt`.
+    /// The secret seed of the checksums. See `Manifest::salt`.
     pub salt: u64,
-    /// The life of the machine in which it was written.
+    /// The boot of the machine in which the segment was written.
     pub boot_id: [u8; 16],
 }
 
-/// What a reader knows of a segment before it reads it.
+/// What a reader knows about a segment before reading it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Expected {
-    /// The cluster whose data it must be; nothing for a reader that does not care.
+    /// The cluster that it must belong to, or `None` to accept any.
     pub cluster: Option<u64>,
-    /// The core in whose directory it is.
+    /// The core whose directory holds it.
     pub shard: u16,
-    /// The number in its name.
+    /// The number in its file name.
     pub segment: u64,
-    /// Its salt, by the manifest: with it, a segment whose header is damaged is read all the same.
+    /// The salt according to the manifest. With it, a segment with a damaged header can still be
+    /// read.
     pub salt: Option<u64>,
 }
 
-/// Why a file is not read as a segment.
+/// Why a file is rejected as a segment.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderError {
-    /// It does not begin as one.
+    /// The magic bytes are missing.
     #[error("not a journal segment")]
     NotASegment,
-    /// It begins as one, and the checksum of the header is wrong.
+    /// The magic bytes are present, but the header is short or its checksum is wrong.
     #[error("the segment header is damaged")]
     Damaged,
-    /// A build that writes in another form wrote it.
+    /// A build with another format wrote the file.
     #[error(
         "the segment has format {format}, and this version reads format {FORMAT}: run the version that wrote it, or move the \
          journal away to start without it"
     )]
     OtherFormat {
-        /// Its format.
+        /// The format of the file.
         format: u16,
     },
-    /// It belongs to another cluster.
+    /// The segment belongs to another cluster.
     #[error(
         "the segment belongs to cluster {cluster:016x}, not {expected:016x}: give this node its own data directory"
     )]
     Foreign {
-        /// Whose it is.
+        /// The cluster in the header.
         cluster: u64,
-        /// Whose it should be.
+        /// The expected cluster.
         expected: u64,
     },
-    /// It was written under another name, or into another directory.
+    /// The segment was written under another name, or in another directory.
     #[error(
         "the file was written as segment {segment} of core {shard} and has been renamed or copied: put it back or move it away"
     )]
     Misplaced {
-        /// Which core wrote it.
+        /// The core in the header.
         shard: u16,
-        /// Under which number.
+        /// The segment number in the header.
         segment: u64,
     },
 }
 
 impl Header {
-    /// Appends it to `out`.
+    /// Appends the encoded header to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let start = out.len();
         out.extend(MAGIC);
@@ -90,7 +92,7 @@ impl Header {
         debug_assert_eq!(out.len() - start, HEADER_BYTES);
     }
 
-    /// The header at the head of these bytes.
+    /// Decodes the header at the start of `bytes`.
     pub fn decode(bytes: &[u8]) -> Result<Self, HeaderError> {
         if !bytes.starts_with(&MAGIC) {
             return Err(HeaderError::NotASegment);
@@ -116,7 +118,7 @@ impl Header {
         })
     }
 
-    /// Whether this is the segment a reader expects.
+    /// Checks that this is the expected segment.
     pub fn check(&self, expected: &Expected) -> Result<(), HeaderError> {
         if let Some(cluster) = expected.cluster.filter(|&cluster| cluster != self.cluster) {
             return Err(HeaderError::Foreign {
@@ -136,7 +138,7 @@ impl Header {
     }
 }
 
-/// The bytes of a field.
+/// The bytes of the field at offset `at`.
 fn part<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     *bytes[at..]
         .first_chunk()

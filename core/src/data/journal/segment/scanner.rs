@@ -1,4 +1,4 @@
-//! Reads a segment piece by piece, past whatever is damaged in it.
+//! Reads a segment in pieces, and skips its damaged parts.
 
 use std::fmt;
 
@@ -13,35 +13,36 @@ pub struct Scanner {
     expected: Expected,
     header: Option<Header>,
     salt: u64,
-    /// Where the next bytes stand in the file.
+    /// The file offset of the next bytes.
     offset: u64,
-    /// Of the next fragment; nothing while it is not known, from damage to the next sound head.
+    /// The sequence number of the next fragment. It is unknown between damage and the next intact
+    /// block head.
     sequence: Option<u64>,
-    /// Where a batch began whose last fragment is still to come.
+    /// The offset of a batch whose last fragment has not been read yet.
     open: Option<u64>,
-    /// Its content so far.
+    /// The content of that batch so far.
     content: Vec<u8>,
     damage: Option<Damage>,
     is_sealed: bool,
 }
 
-/// What is found, in the order of the file.
+/// An item found by a scan, in file order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scanned<'a> {
-    /// A record as it was written.
+    /// An intact record.
     Record {
-        /// Where its batch begins.
+        /// The offset of its batch.
         offset: u64,
         /// The record.
         record: Record<'a>,
     },
-    /// Bytes that cannot be read, with sound ones behind them.
+    /// Unreadable bytes that are followed by intact ones.
     Damage {
-        /// The first of them.
+        /// The offset of the first unreadable byte.
         from: u64,
-        /// The first sound one.
+        /// The offset of the next intact byte.
         to: u64,
-        /// What was seen first.
+        /// The first fault detected.
         why: Why,
     },
 }
@@ -49,40 +50,40 @@ pub enum Scanned<'a> {
 /// How a segment ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tail {
-    /// With a whole batch.
+    /// With a complete batch.
     Whole,
-    /// In order, with [`Record::Sealed`].
+    /// With [`Record::Sealed`], after a clean shutdown.
     Sealed,
-    /// In the middle of a write, as after a kill: what there is of it is sound as far as can be told.
+    /// In the middle of a write, as after a kill. The partial data shows no damage.
     Torn {
-        /// Where the sound part ends.
+        /// The end of the intact part.
         offset: u64,
     },
-    /// With what cannot be read, as after a power cut, or damage.
+    /// With unreadable bytes, as after a power loss or corruption.
     Damaged {
-        /// Where the sound part ends.
+        /// The end of the intact part.
         offset: u64,
-        /// What was seen first.
+        /// The first fault detected.
         why: Why,
     },
 }
 
-/// Why bytes are damaged.
+/// The kind of damage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Why {
-    /// The header of the segment.
+    /// The segment header is damaged.
     Header,
-    /// The head of a block: its checksum is wrong, or it does not follow from the block before.
+    /// A block head has a wrong checksum, or does not continue the previous block.
     Head,
-    /// A fragment: its checksum, its length or its kind is wrong.
+    /// A fragment has a wrong checksum, length or kind.
     Fragment,
-    /// Bytes at the end of a block that must be zero.
+    /// The padding at the end of a block is not zero.
     Padding,
     /// A batch lacks fragments, or is too long.
     Pieces,
-    /// All fragments are sound and make no batch of records.
+    /// The fragments are intact, but their content is not a batch of records.
     Record(RecordError),
-    /// The file ends here.
+    /// The file ends unexpectedly.
     End,
 }
 
@@ -93,7 +94,7 @@ struct Damage {
 }
 
 impl Scanner {
-    /// A reader of the segment that is expected.
+    /// Creates a scanner for the expected segment.
     pub fn new(expected: Expected) -> Self {
         Self {
             expected,
@@ -108,15 +109,16 @@ impl Scanner {
         }
     }
 
-    /// The header, once the first bytes were read and if it is sound.
+    /// The header, if it has been read and is intact.
     pub fn header(&self) -> Option<&Header> {
         self.header.as_ref()
     }
 
-    /// Reads on: calls `found` with all that is complete. All pieces but the last are multiples of a block.
+    /// Scans the next piece of the file, and calls the callback with each complete item. The length
+    /// of every piece but the last must be a multiple of the block size.
     ///
     /// # Panics
-    /// If an earlier piece was not.
+    /// If an earlier piece ended within a block.
     pub fn scan(
         &mut self,
         bytes: &[u8],
@@ -134,7 +136,7 @@ impl Scanner {
         Ok(())
     }
 
-    /// How the segment ends; all of it was read.
+    /// Returns how the segment ends. Call it after the last piece.
     pub fn finish(self) -> Tail {
         let why = self.damage.as_ref().map(|damage| damage.why);
         let lost = self.damage.map(|damage| damage.from);
@@ -185,7 +187,7 @@ impl Scanner {
         Ok(())
     }
 
-    /// Reads the header. Without one, what the manifest says will do.
+    /// Reads the header. If it is damaged, the salt from the manifest is enough.
     fn enter_segment(&mut self, block: &[u8]) -> Result<(), HeaderError> {
         match (Header::decode(block), self.expected.salt) {
             (Ok(header), _) => {
@@ -207,7 +209,8 @@ impl Scanner {
         Ok(())
     }
 
-    /// Reads the head of a block. A reader in step needs none to go on, for each fragment proves itself.
+    /// Reads a block head. A reader that knows the sequence can continue without it, because each
+    /// fragment has its own checksum.
     fn enter_block(&mut self, block: &[u8]) {
         let block_number = self.offset / BLOCK_BYTES as u64;
         match (head(block, self.salt, block_number), self.sequence) {
@@ -219,7 +222,7 @@ impl Scanner {
         }
     }
 
-    /// A sound fragment.
+    /// Handles an intact fragment.
     fn take(&mut self, at: usize, kind: Kind, content: &[u8], found: &mut impl FnMut(Scanned<'_>)) {
         let offset = self.offset + at as u64;
         let is_first = matches!(kind, Kind::Full | Kind::First);
@@ -265,7 +268,7 @@ impl Scanner {
         }
     }
 
-    /// The open batch will not be whole, or this fragment belongs to none.
+    /// Records that the open batch cannot be completed, or that this fragment belongs to no batch.
     fn without_its_pieces(&mut self, at: usize) {
         let offset = self.offset + at as u64;
         self.content.clear();
@@ -276,13 +279,14 @@ impl Scanner {
         });
     }
 
-    /// Bytes are damaged, and yet it is known what must come behind them.
+    /// Records damage after which the reader can continue.
     fn damaged(&mut self, at: usize, why: Why) {
         let from = self.offset + at as u64;
         self.damage.get_or_insert(Damage { from, why });
     }
 
-    /// What comes is not known up to the next sound head. A batch that was begun is lost with it.
+    /// Records damage that makes everything up to the next intact block head unreadable. An open
+    /// batch is lost with it.
     fn lost(&mut self, at: usize, why: Why) {
         self.damaged(at, why);
         self.sequence = None;
@@ -299,7 +303,7 @@ impl Scanner {
     }
 }
 
-/// The sequence that the head of a block tells.
+/// Decodes the sequence number in a block head.
 fn head(block: &[u8], salt: u64, number: u64) -> Result<u64, Why> {
     let (head, _) = block.split_first_chunk::<HEAD_BYTES>().ok_or(Why::End)?;
     let (sequence, crc) = head.split_first_chunk::<8>().ok_or(Why::End)?;
@@ -309,7 +313,7 @@ fn head(block: &[u8], salt: u64, number: u64) -> Result<u64, Why> {
     Ok(u64::from_le_bytes(*sequence))
 }
 
-/// The kind and the content of the fragment at the head of what is left of a block.
+/// Decodes the kind and content of the fragment at the start of `rest`.
 fn fragment(
     rest: &[u8],
     is_last_block: bool,
@@ -320,7 +324,7 @@ fn fragment(
     let &[low, high, kind] = sealed.first_chunk().ok_or(Why::End)?;
     let kind = Kind::from_byte(kind).ok_or(Why::Fragment)?;
     let len = 3 + usize::from(u16::from_le_bytes([low, high]));
-    // Beyond the end of a file, or beyond that of a block, which none is.
+    // A fragment can be cut off by the end of the file, but never extends past the end of a block.
     let beyond = if is_last_block {
         Why::End
     } else {

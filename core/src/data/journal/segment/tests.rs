@@ -1,4 +1,5 @@
-//! What a reader finds in segments that are whole, cut, mutated, or full of what a client forged.
+//! Tests of reading segments that are intact, truncated, mutated, or full of data forged by a
+//! client.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
@@ -33,13 +34,13 @@ fn expected() -> Expected {
     }
 }
 
-/// A segment and what is in it.
+/// A segment and its records.
 struct Written {
     bytes: Vec<u8>,
     writer: SegmentWriter,
     /// Fingerprints of all records.
     contents: Vec<u64>,
-    /// The records that are in batches which are closed, each with the place of its batch.
+    /// The records of closed batches, each with the byte range of its batch.
     records: Vec<(Range<usize>, u64)>,
 }
 
@@ -101,13 +102,13 @@ impl Written {
         assert_eq!(self.writer.len(), self.bytes.len() as u64);
     }
 
-    /// The records as they are found.
+    /// The records as a scan should report them.
     fn found(&self) -> Vec<(usize, u64)> {
         let found = |(place, content): &(Range<usize>, u64)| (place.start, *content);
         self.records.iter().map(found).collect()
     }
 
-    /// The places of two batches, in any order.
+    /// The byte ranges of two different batches, in any order.
     fn two_batches(&self, random: &mut Random) -> [Range<usize>; 2] {
         let mut places: Vec<_> = self.records.iter().map(|(place, _)| place).collect();
         places.dedup();
@@ -117,7 +118,7 @@ impl Written {
     }
 }
 
-/// Where each batch of a sound segment lies, and how many records it has.
+/// The byte range and record count of each batch in an intact segment.
 fn batches(bytes: &[u8]) -> Vec<(Range<usize>, usize)> {
     let mut batches = Vec::new();
     let mut begun = None;
@@ -147,7 +148,7 @@ fn fingerprint(record: &Record<'_>) -> u64 {
     hasher.finish()
 }
 
-/// What a reader found.
+/// The result of a scan.
 #[derive(Debug, PartialEq)]
 struct Found {
     records: Vec<(usize, u64)>,
@@ -363,10 +364,10 @@ fn what_is_as_before_is_left_out_within_a_block_only() {
     }
 }
 
-/// What was done to a segment.
+/// A segment after a mutation.
 struct Mutated {
     bytes: Vec<u8>,
-    /// Where bytes may be others than they were.
+    /// The byte ranges that may have changed.
     hits: Vec<Range<usize>>,
     kind: usize,
 }
@@ -386,7 +387,7 @@ impl Mutated {
         Self { bytes, hits, kind }
     }
 
-    /// Whether a record must survive: it ends before all damage, or no damage is in a block of it.
+    /// Whether a record must survive: it ends before all damage, or none of its blocks is damaged.
     fn spares(&self, record: &Range<usize>) -> bool {
         let blocks =
             |bytes: &Range<usize>| bytes.start / BLOCK_BYTES..bytes.end.div_ceil(BLOCK_BYTES);
@@ -432,7 +433,7 @@ impl Mutated {
     }
 }
 
-/// Changes bytes that stay where they are, and tells which.
+/// Changes bytes in place, and returns their ranges.
 fn hit_in_place(
     bytes: &mut [u8],
     written: &Written,
@@ -487,7 +488,7 @@ fn hit_in_place(
     }
 }
 
-/// Puts in or takes out bytes, and tells from where on all is moved or gone.
+/// Inserts or removes bytes, and returns the offset from which everything has moved or is gone.
 fn move_all_from(
     bytes: &mut Vec<u8>,
     written: &Written,
@@ -520,7 +521,7 @@ fn move_all_from(
     at
 }
 
-/// Some bytes, a few or more than a block.
+/// A random byte range, from a few bytes to more than a block.
 fn span(len: usize, random: &mut Random) -> Range<usize> {
     let start = random.below(len);
     let longest = [16, 600, 2 * BLOCK_BYTES][random.below(3)];
@@ -547,7 +548,7 @@ fn ten_thousand_mutations_lose_no_more_than_they_hit_and_invent_nothing() {
     }
 }
 
-/// What a client would love to have in the journal.
+/// A segment that a malicious client would like to get into the journal.
 fn forged(salt: u64) -> Vec<u8> {
     let header = Header { salt, ..header() };
     let mut bytes = Vec::new();
@@ -562,7 +563,8 @@ fn forged(salt: u64) -> Vec<u8> {
 
 #[test]
 fn forged_blocks_in_a_clients_data_are_never_taken_for_blocks() {
-    // Even with the salt, which nobody knows: where a block begins there is no data of clients.
+    // This holds even if the client knew the salt, because client data is never at the start of a
+    // block.
     let mut bytes = Vec::new();
     let mut writer = SegmentWriter::new(&header(), &mut bytes);
     writer.append_content(&forged(header().salt), &mut bytes);
@@ -594,7 +596,7 @@ fn forged_blocks_that_a_cut_moves_to_where_blocks_begin_have_the_wrong_salt() {
         bytes.drain(100..100 + cut);
         scan(&bytes).records.len()
     };
-    // In front of what the client wants to be the second block stand the heads of that block and of its fragment of ours.
+    // The writer's own block head and fragment head precede the client's forged second block.
     let to_the_block = FRAGMENT_HEAD_BYTES + HEAD_BYTES + FRAGMENT_HEAD_BYTES + 56;
 
     assert!(

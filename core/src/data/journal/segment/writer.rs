@@ -1,4 +1,4 @@
-//! Turns records into the bytes of a segment, each to be written behind the one before.
+//! Encodes records as the bytes of a segment, to be written sequentially.
 
 use super::header::Header;
 use super::{
@@ -7,30 +7,30 @@ use super::{
 use crate::data::journal::record::{Entry, Told};
 use crate::limits::JOURNAL_BATCH_BYTES;
 
-/// Writes one segment from its header on.
+/// Writes one segment, starting with its header.
 #[derive(Debug)]
 pub struct SegmentWriter {
     salt: u64,
-    /// Bytes so far.
+    /// The number of bytes produced so far.
     len: u64,
-    /// Of the next fragment.
+    /// The sequence number of the next fragment.
     sequence: u64,
     batch: Batch,
 }
 
-/// The batch that is open, if it has bytes: a fragment at the end of `out` whose head is still blank.
+/// The open batch, if it has bytes: a fragment at the end of `out` whose head is still blank.
 #[derive(Debug, Default)]
 struct Batch {
-    /// With its head.
+    /// The size including the head.
     bytes: usize,
     records: usize,
-    /// What it may come to in this block.
+    /// The maximum size in this block.
     room: usize,
     told: Told,
 }
 
 impl Batch {
-    /// As many as bincode tells in one byte.
+    /// The highest count that bincode stores in one byte.
     const RECORDS_MAX: usize = 250;
     const BLANK_HEAD: [u8; BATCH_HEAD_BYTES] = [0; BATCH_HEAD_BYTES];
 
@@ -40,7 +40,7 @@ impl Batch {
 }
 
 impl SegmentWriter {
-    /// Begins a segment: its header goes to `out`.
+    /// Starts a segment, and appends its header to `out`.
     pub fn new(header: &Header, out: &mut Vec<u8>) -> Self {
         let start = out.len();
         header.encode(out);
@@ -52,7 +52,7 @@ impl SegmentWriter {
         }
     }
 
-    /// The length of the segment with all that was appended, in bytes: where what comes next has its place.
+    /// The length of the segment in bytes, which is also the offset of the next byte.
     #[expect(
         clippy::len_without_is_empty,
         reason = "a segment has at least its header"
@@ -61,9 +61,11 @@ impl SegmentWriter {
         self.len
     }
 
-    /// Appends a record, to the batch that is open. Until that is closed, nothing else may be done to `out`.
+    /// Appends a record to the open batch. The caller must not change `out` until the batch is
+    /// closed.
     ///
-    /// A reader reports a record longer than `JOURNAL_RECORD_BYTES_MAX` as damage and skips it. Sessions and shards refuse publishers of that size.
+    /// A reader reports a record longer than `JOURNAL_RECORD_BYTES_MAX` as damage and skips it.
+    /// Sessions and shards refuse publishers of that size.
     pub fn append(&mut self, entry: &Entry<'_>, out: &mut Vec<u8>) {
         if self.batch.bytes == 0 {
             self.open(out);
@@ -83,7 +85,7 @@ impl SegmentWriter {
         }
     }
 
-    /// Ends the batch that is open, if one is: `out` is complete then.
+    /// Closes the open batch, if any. `out` is then ready to be written.
     pub fn close(&mut self, out: &mut Vec<u8>) {
         let Batch { bytes, records, .. } = std::mem::take(&mut self.batch);
         let start = out.len() - bytes;
@@ -103,7 +105,8 @@ impl SegmentWriter {
         self.len += Batch::BLANK_HEAD.len() as u64;
     }
 
-    /// Appends a record that the open batch has no room for: to the next, or, if it is alone in this one, to this block and those behind.
+    /// Appends a record that does not fit in the open batch. It goes into a new batch or, if the
+    /// open one is empty, is fragmented across blocks.
     #[cold]
     fn append_elsewhere(&mut self, entry: &Entry<'_>, out: &mut Vec<u8>) {
         let is_alone = self.batch.records == 0;
@@ -117,7 +120,7 @@ impl SegmentWriter {
         self.append_content(&content, out);
     }
 
-    /// Appends the content of a batch, in as many fragments as it takes.
+    /// Appends the content of a batch in as many fragments as needed.
     pub(super) fn append_content(&mut self, content: &[u8], out: &mut Vec<u8>) {
         let mut rest = content;
         while !rest.is_empty() {
@@ -133,7 +136,7 @@ impl SegmentWriter {
         }
     }
 
-    /// Bytes left in the block for one fragment, in a new block if that of now has too few.
+    /// The bytes available for one fragment. Starts a new block if the current one has too few.
     fn room(&mut self, out: &mut Vec<u8>) -> usize {
         let used = usize::try_from(self.len % BLOCK_BYTES as u64).expect("less than a block");
         let room = (BLOCK_BYTES - used) % BLOCK_BYTES;
@@ -151,7 +154,7 @@ impl SegmentWriter {
         BLOCK_BYTES - HEAD_BYTES
     }
 
-    /// Fills in the head of a fragment whose content is there.
+    /// Fills in the head of a fragment whose content is complete.
     fn seal(&mut self, kind: Kind, fragment: &mut [u8]) {
         let len = fragment.len() - FRAGMENT_HEAD_BYTES;
         let len = u16::try_from(len).expect("a fragment is shorter than a block");

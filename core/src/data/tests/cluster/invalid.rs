@@ -5,7 +5,7 @@ use crate::cluster::replication::{CopiedClaim, CopiedRegistration, Position, Ste
 use crate::cluster::resync::Shown;
 use crate::model::names::DataInfoId;
 
-/// A service in the slot that the service `s` is not in.
+/// A service in a different slot from the service `s`.
 fn in_other_slot(nodes: &Nodes) -> DataInfoId {
     let table = nodes.table();
     let mut ids = (0..).map(|number| id(&format!("other {number}")));
@@ -20,7 +20,7 @@ fn put(data_info_id: DataInfoId, publisher: Publisher) -> Content {
     })
 }
 
-/// A whole copy of a slot, in an attempt that is newer than any other.
+/// A snapshot of a slot, with an attempt that is newer than any other.
 fn copy(steps: Vec<Step>) -> Content {
     Content::ToReplica(ToReplica::Part {
         attempt: u64::MAX,

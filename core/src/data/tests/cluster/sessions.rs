@@ -1,8 +1,8 @@
-//! What owners make of what sessions say of all that they have, as a whole or in sums, and of sessions that are gone.
+//! Tests of how owners handle resyncs, digests and lost sessions.
 
 use super::*;
 
-/// Of every slot there is.
+/// The range of all slots.
 const EVERY: [Slot; 2] = [Slot(0), Slot(1)];
 
 #[test]

@@ -1,4 +1,5 @@
-//! Writes lines: the bytes that bincode reads as a [`Line`](super::Line). Its own serializer would make a call for each number.
+//! Encodes records as the bytes that bincode decodes. It is written by hand because bincode's
+//! serializer makes a call for each number.
 
 use bincode::Options;
 
@@ -9,7 +10,7 @@ use crate::model::names::{Address, DataInfoId, Name, RegisterId, Uuid};
 use crate::model::publisher::Publisher;
 use crate::model::version::DatumVersion;
 
-/// The variants of a line, by their numbers.
+/// The variant tags of an encoded record.
 const PUT: u8 = 0;
 const NEXT: u8 = 1;
 const REMOVED: u8 = 2;
@@ -17,13 +18,15 @@ const EMPTY: u8 = 3;
 const CEILING: u8 = 4;
 const SEALED: u8 = 5;
 
-/// What a line of the short form takes beside the bytes that are its own.
+/// The size of the short form without its data bytes.
 const NEXT_BYTES: usize = 26;
 
-/// The highest number that bincode tells in one byte; the next three say that two, four or eight follow.
+/// The highest number that bincode stores in one byte. The next three values announce two, four or
+/// eight bytes.
 const BYTE_MAX: u8 = 250;
 
-/// What a writer has told in a batch: names by their shared copies, as equal ones nearly always are the same.
+/// The values of the previous record in the batch being written. Names are compared by pointer,
+/// because equal names are nearly always interned.
 #[derive(Debug, Default)]
 pub struct Told {
     service: Option<DataInfoId>,
@@ -33,7 +36,7 @@ pub struct Told {
 }
 
 impl Entry<'_> {
-    /// Appends it to `out`, as it is written behind what was told.
+    /// Appends the entry to `out`, as a delta against the encoder's previous record.
     #[inline(always)]
     pub fn encode(&self, told: &mut Told, out: &mut Vec<u8>) {
         match *self {
@@ -108,7 +111,7 @@ impl Told {
         write_bytes(boxes.between, out);
     }
 
-    /// What the lines begin with that have no publisher.
+    /// Writes the common start of the records that have no publisher.
     fn change(
         &mut self,
         variant: u8,
@@ -121,7 +124,7 @@ impl Told {
         self.service(service, out);
     }
 
-    /// From the numbers that were told to those of this publisher, in their order in a line.
+    /// The differences from the previous numbers to this publisher's, in encoding order.
     #[inline(always)]
     fn steps_to(&mut self, version: DatumVersion, publisher: &Publisher) -> [i64; 4] {
         let (told, order) = (&mut self.numbers, publisher.order);
@@ -178,14 +181,15 @@ impl Told {
     }
 }
 
-/// Goes from a number that was told to the next. There is a step between any two.
+/// Advances a number and returns the difference. It wraps, so any two numbers have one.
 #[inline]
 fn step(told: &mut u64, next: u64) -> i64 {
     next.wrapping_sub(std::mem::replace(told, next))
         .cast_signed()
 }
 
-/// Writes the short form of a publisher with these bytes. Inlined behind all that must hold for it, it is compiled as if it were rare.
+/// Writes the short form of a put. If this were inlined behind all its conditions, the compiler
+/// would treat it as a cold path.
 #[inline(never)]
 fn write_next(
     [v, c, r, t]: [u8; 4],
@@ -196,7 +200,8 @@ fn write_next(
     out: &mut Vec<u8>,
 ) {
     let (start, between) = (out.len(), boxes.between.len());
-    // Filled where it stays: to copy what was just put together byte by byte waits for each of them.
+    // Fill the bytes in place. Copying a buffer just assembled byte by byte would stall on each
+    // store.
     out.extend_from_slice(&[0; NEXT_BYTES + delta::STEP]);
     let (line, behind) = out[start..][..NEXT_BYTES + delta::STEP].split_at_mut(NEXT_BYTES);
     line[..7].copy_from_slice(&[NEXT, v, c, r, t, box_count, 16]);
@@ -225,7 +230,7 @@ fn write_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(bytes);
 }
 
-/// With its sign in the lowest bit.
+/// Zigzag encoding: the sign is in the lowest bit.
 #[inline]
 fn write_step(step: i64, out: &mut Vec<u8>) {
     write_number((step << 1 ^ step >> 63).cast_unsigned(), out);
