@@ -26,13 +26,13 @@ pub(super) struct Slots {
     copies: usize,
     planner: RefCell<Planner>,
     reports: RefCell<Reports>,
-    /// The epoch of the last table that was processed.
+    /// The version of the last table that was processed.
     seen: Cell<Epoch>,
-    /// The epoch of the last table that was sent to the cores.
+    /// The version of the last table that was sent to the cores.
     told: Cell<Epoch>,
     is_planning: Cell<bool>,
     is_reporting: Cell<bool>,
-    /// The cached slot statistics, with the epoch of their table.
+    /// The cached slot statistics, with the version of their table.
     pub(super) counted: RefCell<(Epoch, SlotFacts)>,
 }
 
