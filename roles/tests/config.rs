@@ -1,5 +1,5 @@
-//! Every configuration file of the repository, loaded: the valid ones are taken, the invalid ones are refused with the
-//! very lines they expect, the example tells the defaults.
+//! Loads every configuration file in the repository. Valid files are accepted, invalid ones produce
+//! exactly the expected errors, and the example file shows the defaults.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -72,7 +72,7 @@ fn every_invalid_file_is_refused_with_the_lines_it_expects() {
 
         assert_eq!(told.len(), expected.len(), "{name}: {told:#?}");
         for (told, expected) in told.iter().zip(expected) {
-            // What the TOML parser says is its own affair; where it says it is ours.
+            // For TOML syntax errors, check only the location. The wording belongs to the parser.
             let as_expected =
                 told == expected || expected.ends_with(": ") && told.starts_with(expected);
             assert!(

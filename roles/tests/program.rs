@@ -1,4 +1,4 @@
-//! The binary as a shell sees it: exit codes, one line per fault, what its commands print.
+//! The binary as a shell sees it: exit codes, one line per error, and the output of its commands.
 
 #[path = "program/help.rs"]
 mod help;

@@ -1,4 +1,4 @@
-//! Keys and what they let clients and operators do, with the clients that people have.
+//! Access keys and the permissions that they give clients and operators.
 
 use rollcall_tests::access::key;
 use rollcall_tests::{Options, Rollcall, eventually, http};
@@ -18,7 +18,8 @@ fn where_keys_are_demanded_nobody_gets_in_before_there_is_one() {
     eventually("the key counts", || register(&shown) == 200);
     assert_eq!(register(""), 403);
 
-    // Another one that may do the same with the service may not do it with what is not its own.
+    // Another key with the same permission on the service may not change an instance that it does
+    // not own.
     let secret = key(&node, "others", &["--publish", "orders"]);
     let others = format!("&username=others&password={secret}");
     eventually("it is not let", || register(&others) == 403);
@@ -62,13 +63,15 @@ fn whoever_has_a_key_for_it_gives_orders_and_nobody_else() {
     let made = ask("/api/access/add?name=clerk&publish=*", &by_key).json();
     let clerk = made["data"]["secretKey"].as_str().expect("a secret");
 
-    // Where clients need a key, so does whoever reads what they publish; probes and scrapers do not.
+    // If clients need a key, reading their data needs one too. Probes and metrics scrapers need
+    // none.
     assert_eq!(
         ["/api/access", "/livez", "/metrics"].map(read),
         [401, 200, 200]
     );
 
-    // One that may publish gives no orders, and nobody does with another's secret.
+    // A key that may only publish cannot run admin commands, and a key name with another key's
+    // secret is rejected.
     for (wrong, status) in [
         (format!("clerk:{clerk}"), 403),
         (format!("chief:{clerk}"), 401),
@@ -76,7 +79,7 @@ fn whoever_has_a_key_for_it_gives_orders_and_nobody_else() {
     ] {
         assert_eq!(ask(add, &wrong).status, status, "{wrong}");
     }
-    // Other rights are no other secret.
+    // Changing a key's permissions keeps its secret.
     assert_eq!(ask(add, &by_key).json()["data"]["secretKey"], secret);
     assert_eq!(ask("/api/access/remove?name=chief", &by_key).status, 200);
     assert_eq!(ask(add, &by_key).status, 401);

@@ -1,4 +1,5 @@
-//! Bytes no client should send: each ends in the error a Java server would answer or in a close, and nobody else notices.
+//! Malformed input. Each case gets the error that a Java server would return, or a closed
+//! connection, and other clients are unaffected.
 
 use rollcall_tests::frame::{Frame, Kind, Layout};
 use rollcall_tests::neighbour::Neighbour;
@@ -7,7 +8,7 @@ use rollcall_tests::{HANG, Registration, Rollcall};
 const SERVER_EXCEPTION: u16 = 2;
 const DESERIALIZE_EXCEPTION: u16 = 0x12;
 
-/// Sends bytes after which the session must close without a word.
+/// Sends these bytes and asserts that the session closes the connection without a response.
 fn closes(cores: usize, bytes: &[u8]) {
     let node = Rollcall::start(cores);
     let mut neighbour = Neighbour::of(&node);
@@ -25,7 +26,8 @@ fn closes(cores: usize, bytes: &[u8]) {
     );
 }
 
-/// Sends a request with this content; the session must answer with this status and keep the connection.
+/// Sends a modified request and asserts that the session responds with this status and keeps the
+/// connection open.
 fn is_answered(cores: usize, status: u16, change: impl Fn(&mut Frame)) {
     let node = Rollcall::start(cores);
     let mut neighbour = Neighbour::of(&node);
@@ -55,7 +57,7 @@ fn is_answered(cores: usize, status: u16, change: impl Fn(&mut Frame)) {
 fn heartbeat_with(at: usize, bytes: &[u8]) -> Vec<u8> {
     let mut frame = Frame::heartbeat(1).encode();
     frame.splice(at..at + bytes.len(), bytes.iter().copied());
-    // Enough behind it that nothing waits for more.
+    // Pad the frame so that the server does not wait for more bytes.
     frame.extend([0; 64]);
     frame
 }
@@ -167,7 +169,8 @@ on_one_and_two_cores! {
 
     fn a_list_that_holds_itself_where_strings_belong_is_a_deserialize_exception(cores: usize) {
         is_answered(cores, DESERIALIZE_EXCEPTION, |frame| {
-            // The data list of the publisher becomes a list whose only item is that list: object, list, reference to the list.
+            // Replace the publisher's data list with a list that contains only itself. The
+            // reference numbers follow the order of appearance.
             let list = frame.content.windows(2).position(|bytes| bytes == b"Vl").expect("there is a list");
             frame.content.splice(list.., b"Vl\x00\x00\x00\x01J\x02z".iter().copied());
         });
@@ -234,7 +237,7 @@ on_one_and_two_cores! {
     }
 }
 
-/// A client that has more to say than a frame may hold comes back for as long as it lives.
+/// A client whose message exceeds the frame limit keeps reconnecting for as long as it runs.
 #[test]
 fn a_client_that_announces_too_much_costs_one_line_and_little_else() {
     let node = Rollcall::start(1);
@@ -244,7 +247,7 @@ fn a_client_that_announces_too_much_costs_one_line_and_little_else() {
     for _ in 0..50 {
         let mut client = node.client();
         let _ = client.try_send_bytes(&announced);
-        // It is cut before it has sent all.
+        // The connection is closed before all of this is sent.
         let _ = client.try_send_bytes(&[0; 8 << 20]);
         client.until_closed(HANG);
     }
@@ -268,7 +271,8 @@ fn a_client_that_announces_too_much_costs_one_line_and_little_else() {
         node.metric("rollcall_frames_bad_total{reason=\"length\"}"),
         50
     );
-    // 327 a minute are 50 in 9 s, of which 1 % is 9 ticks; an unoptimised build takes several times as much.
+    // At 327 reconnects a minute, 50 take 9 s, and 1 % of that is 9 ticks. An unoptimized build
+    // takes several times as long.
     assert!(ticks < 100, "{ticks} ticks of 10 ms");
     neighbour.notices_nothing();
 }

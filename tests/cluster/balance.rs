@@ -1,4 +1,5 @@
-//! Session nodes have about as many clients each, and no client moves more often than it must.
+//! Connection balancing: session nodes end up with similar client counts, and no client moves more
+//! often than necessary.
 
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
@@ -11,7 +12,8 @@ use rollcall_tests::truth::settled;
 const CLIENTS: usize = 100;
 const SERVICE: &str = "moving";
 
-/// A provider that does as the published clients do: when its connection ends it takes one of the servers that are named, by chance.
+/// A provider that behaves like the SOFARegistry clients: when its connection closes, it picks a
+/// random server from the discovery list.
 struct Provider {
     client: RawClient,
     socket: TcpStream,
@@ -58,7 +60,7 @@ impl Provider {
     }
 }
 
-/// The servers that a client is told of, who asks this node.
+/// The servers in this node's discovery response.
 fn named(node: &Rollcall) -> Vec<SocketAddr> {
     let told = http::get(node.addresses.session, "/api/servers/query").body;
     let addresses = told.split(';').map(str::parse);
@@ -74,7 +76,7 @@ fn a_new_node_gets_its_part_of_the_clients_each_moves_once_and_nobody_is_shown_l
     let mut providers: Vec<_> = (0..CLIENTS)
         .map(|number| Provider::new(number, server(number)))
         .collect();
-    // It came last: others move before it.
+    // The watcher connects last, so the providers are moved before it.
     let mut watcher = nodes[0].client();
     watcher.register_well(&Registration::new(SERVICE, "watcher").subscribe("global"));
     watcher.list_until(|list| list.strings().len() == CLIENTS);
@@ -89,7 +91,7 @@ fn a_new_node_gets_its_part_of_the_clients_each_moves_once_and_nobody_is_shown_l
     };
     let deadline = Instant::now() + 2 * PATIENCE;
     let mut random = Random::new(7);
-    // All are named again when it is even.
+    // Discovery lists all nodes again once the load is even.
     while at_new(&providers) == 0 || named(&nodes[0]).len() < nodes.len() {
         assert!(Instant::now() < deadline, "{} moved", at_new(&providers));
         for provider in &mut providers {
@@ -99,7 +101,7 @@ fn a_new_node_gets_its_part_of_the_clients_each_moves_once_and_nobody_is_shown_l
                 provider.move_to(servers[chance as usize]);
             }
         }
-        // A pace, so that the question does not take the cores from whoever should make it true.
+        // Pause, so that polling does not take the CPU from the nodes.
         std::thread::sleep(Duration::from_millis(20));
     }
 

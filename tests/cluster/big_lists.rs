@@ -1,4 +1,5 @@
-//! A list of many megabytes reaches whoever reads, and costs nobody another service.
+//! A list of many megabytes reaches every client that keeps reading, without disrupting its other
+//! services.
 
 use std::ops::Range;
 
@@ -7,7 +8,7 @@ use rollcall_tests::{RawClient, Registration, Rollcall, Text};
 const FULL: Range<usize> = 21 * MIB..22 * MIB;
 const MIB: usize = 1 << 20;
 
-/// Publishes strings of so many bytes in all, and little less than a frame may have.
+/// Publishes 7 MiB of strings, a little less than the frame limit.
 fn publish_big(client: &mut RawClient, name: &str, version: i64, letter: char) {
     let text = Text::from(letter.to_string().repeat(64 * 1024));
     let strings = vec![text; 7 * MIB / (64 * 1024)];
@@ -15,7 +16,7 @@ fn publish_big(client: &mut RawClient, name: &str, version: i64, letter: char) {
     client.register_well(&registration.publish(Some(&strings)));
 }
 
-/// Reads pushes until there was one in each range of lengths; gives the lengths of those.
+/// Reads pushes until one has arrived in each length range. Returns their lengths.
 fn hears<const N: usize>(client: &mut RawClient, ranges: [Range<usize>; N]) -> [usize; N] {
     let mut heard = [0; N];
     while heard.contains(&0) {
@@ -30,7 +31,8 @@ fn hears<const N: usize>(client: &mut RawClient, ranges: [Range<usize>; N]) -> [
 }
 
 on_one_and_two_cores! {
-    /// Three publishers of 7 MiB, one reader that takes 3 MiB/s, and a change of the list and of another service on its way.
+    /// Three publishers of 7 MiB each and a reader limited to 3 MiB/s. The list and another service
+    /// change during the transfer.
     fn a_list_of_21_mib_reaches_a_slow_reader_and_cuts_nobody(cores: usize) {
         let node = Rollcall::start(cores);
         let mut publishers: Vec<_> = (0..3).map(|_| node.client()).collect();

@@ -1,4 +1,5 @@
-//! Several data centers: who looks everywhere is shown each of them, and one that is not reached stays as it was.
+//! Multiple data centers: a global subscriber gets a list from each, and keeps the last list of one
+//! that is unreachable.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -9,12 +10,12 @@ use rollcall_tests::{
 
 const SERVICE: &str = "everywhere";
 
-/// A node that is all there is of its data center.
+/// Starts a data center of one node.
 fn center(name: &str, cores: usize) -> Rollcall {
     Rollcall::with(Options::cores(cores).set("node.data_center", name))
 }
 
-/// Operators of one center name another.
+/// Adds a remote data center to this node through the admin API.
 fn name(node: &Rollcall, other: &str, servers: &[SocketAddr]) {
     let servers: Vec<_> = servers.iter().map(ToString::to_string).collect();
     let servers = servers.join(",");
@@ -23,7 +24,7 @@ fn name(node: &Rollcall, other: &str, servers: &[SocketAddr]) {
     assert_eq!(reply.json()["success"], true, "{}", reply.body);
 }
 
-/// Whether a node has the center in the east for a client.
+/// Whether the data center `east` is connected to this node as a client.
 fn has_east(node: &Rollcall) -> bool {
     let connections = node.addresses.connections("");
     let mut clients = connections.iter().map(|it| &it["appName"]);
@@ -37,7 +38,7 @@ fn publish(node: &Rollcall, text: &str) -> RawClient {
     publisher
 }
 
-/// A subscriber that looks everywhere, with what it was told of each center last.
+/// A global subscriber and the latest list that it received from each data center.
 struct Observer {
     client: RawClient,
     told: BTreeMap<Text, Vec<Text>>,
@@ -52,7 +53,7 @@ impl Observer {
         Self { client, told }
     }
 
-    /// Reads lists until a center has exactly these strings.
+    /// Reads lists until a data center has exactly these strings.
     fn sees(&mut self, center: &str, strings: &[&str]) {
         let wanted: Vec<Text> = strings.iter().map(|&text| text.into()).collect();
         while self.told.get(&Text::from(center)) != Some(&wanted) {
@@ -61,7 +62,7 @@ impl Observer {
         }
     }
 
-    /// It was told nothing since.
+    /// Asserts that no further list has arrived.
     fn hears_nothing(&mut self) {
         self.client.heartbeat();
         assert_eq!(self.client.lists_heard(), []);
@@ -76,7 +77,7 @@ on_one_and_two_cores! {
         let (_here, _there) = (publish(&east, "in east"), publish(&west, "in west"));
         subscriber.sees("east", &["in east"]);
         subscriber.sees("west", &["in west"]);
-        // One that is named while clients are there is seen by them, too.
+        // Existing subscribers also see a data center that is added later.
         let _elsewhere = publish(&south, "in south");
         name(&east, "south", &[south.addresses.bolt]);
         subscriber.sees("south", &["in south"]);
@@ -87,12 +88,13 @@ on_one_and_two_cores! {
         eventually("the node says which center it does not reach", || health().contains("data center west"));
         let _one_more = publish(&south, "more in south");
         subscriber.sees("south", &["in south", "more in south"]);
-        // What is not reached is no news.
+        // An unreachable data center causes no push.
         subscriber.hears_nothing();
 
         west.restart();
         let _again = publish(&west, "in west again");
-        // What it had before awaits its client there, and is shown here for as long.
+        // The restored publisher stays listed, here too, while `west` waits for its client to
+        // reconnect.
         subscriber.sees("west", &["in west", "in west again"]);
         eventually("all is well again", || health() == "ok");
     }
@@ -119,7 +121,7 @@ on_one_and_two_cores! {
     }
 }
 
-/// What one center has of its own, and then of another, in one file.
+/// Writes a bundle of one data center's certificate file and the other's node authority.
 fn bundle(own: &Certificates, name: &str, other: &Certificates) -> String {
     let read = |from: &Certificates, name| std::fs::read_to_string(from.file(name));
     let text = [read(own, name), read(other, "nodes-ca.pem")].map(|it| it.expect("a file"));
@@ -172,7 +174,7 @@ fn a_center_of_the_configuration_is_followed_wherever_its_servers_go_until_opera
     let _there = publish(&nodes[other], "in west");
     subscriber.sees("west", &["in west"]);
 
-    // If it is the one that tells who takes clients, what it told last goes on to count.
+    // If the killed node is also the discovery endpoint, its last server list stays in use.
     nodes[taken].kill();
 
     let _more = publish(&nodes[other], "more in west");

@@ -1,4 +1,5 @@
-//! One registration on several connections: whoever lives is listed, in whatever order the node accepted them.
+//! One registration on several connections: a live publisher stays listed, whatever order the node
+//! accepted the connections in.
 
 use rollcall_tests::{RawClient, Registration, Rollcall, Text, eventually};
 
@@ -13,7 +14,7 @@ fn observer_of(node: &Rollcall, data_id: &str) -> RawClient {
     observer
 }
 
-/// The first list in which so many are, to who subscribes now.
+/// Subscribes and returns the first list that has `count` entries.
 fn listed(node: &Rollcall, data_id: &str, count: usize) -> Vec<Text> {
     let list = observer_of(node, data_id).list_until(|list| list.strings().len() == count);
     let mut strings = list.strings();

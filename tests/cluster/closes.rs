@@ -1,4 +1,4 @@
-//! Ends of connections: what goes with them, and what must not.
+//! What closing a connection removes, and what it must leave in place.
 
 use rollcall_tests::{RawClient, Registration, Rollcall, Text};
 
@@ -14,7 +14,7 @@ fn observer_of(node: &Rollcall, data_id: &str) -> RawClient {
     observer
 }
 
-/// The other core of a node that has more than one.
+/// The next core, or the same one on a single-core node.
 fn other_core(core: usize, cores: usize) -> usize {
     (core + 1) % cores
 }
@@ -47,7 +47,7 @@ on_one_and_two_cores! {
         let mut new = node.client_on_core(other_core(0, cores));
         publish(&mut new, &Registration { timestamp: service.timestamp + 50, ..service.clone() }, &["mine"]);
         old.close();
-        // Each of these must come after the close was handled, from either core.
+        // Repeat on all cores, so that some of these changes are handled after the close.
         for round in 0..50 {
             let mut other = node.client_on_core(round % cores);
             let name = format!("other {round}");

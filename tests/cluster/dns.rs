@@ -1,4 +1,4 @@
-//! Services by DNS: raw queries over UDP and TCP.
+//! Service discovery over DNS, with raw UDP and TCP queries.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
@@ -7,7 +7,7 @@ use std::time::Duration;
 use rollcall_tests::program::free_port;
 use rollcall_tests::{Options, PATIENCE, RawClient, Registration, Rollcall, Text, eventually};
 
-/// A node that answers there.
+/// Starts a node with DNS enabled and returns it with its DNS address.
 fn serving(options: Options) -> (Rollcall, SocketAddr) {
     let at = free_port(Ipv4Addr::LOCALHOST);
     (Rollcall::with(options.set("dns.listen", at)), at)
@@ -17,7 +17,7 @@ fn publish(client: &mut RawClient, registration: &Registration, string: &str) {
     client.register_well(&registration.publish(Some(&[Text::from(string)])));
 }
 
-/// Of a question for `shop.rollcall`, with all that it says of itself.
+/// A complete DNS query for the A records of `shop.rollcall`.
 fn question() -> Vec<u8> {
     let head = [0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     [&head[..], b"\x04shop\x08rollcall\0", &[0, 1, 0, 1]].concat()

@@ -1,4 +1,5 @@
-//! The operators' door: who is let in, who is always answered, and what is written down.
+//! The admin HTTP ports: access control, availability under many open connections, and the audit
+//! log.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -10,10 +11,10 @@ use rollcall_tests::{Options, RawClient, Registration, Rollcall, eventually};
 use serde_json::Value as Json;
 
 const TOKEN: &str = "a-token-nobody-guesses";
-/// More than a port has places.
+/// More than a port's connection limit.
 const HELD: usize = 300;
 
-/// A GET with headers of its own.
+/// Sends a GET request with custom headers.
 fn get_with(server: SocketAddr, path: &str, headers: &str) -> Reply {
     http::exchange(
         server,
@@ -21,7 +22,7 @@ fn get_with(server: SocketAddr, path: &str, headers: &str) -> Reply {
     )
 }
 
-/// A connection that was answered and stays, or that never says anything.
+/// Opens a connection that stays idle, either after one request or without sending anything.
 fn hold(server: SocketAddr, is_mute: bool) -> TcpStream {
     let mut stream = TcpStream::connect(server).expect("the port takes connections");
     if !is_mute {
@@ -34,14 +35,14 @@ fn hold(server: SocketAddr, is_mute: bool) -> TcpStream {
     stream
 }
 
-/// Whether clients could be taken off over Bolt.
+/// Whether the node accepts a `CancelAddressRequest` from this Bolt client.
 fn cancels(client: &mut RawClient) -> bool {
     let id = client.send(&cancel_addresses(&["127.0.0.1:1"]));
     let result = Value::decode(&client.answer(id).content);
     *result.field("success") == Value::Bool(true)
 }
 
-/// The last line of an operator's change, once there are so many.
+/// Waits for the audit log line of the `number`th admin change and returns it.
 fn change(node: &Rollcall, number: usize) -> Json {
     let lines = || node.logged("admin change");
     eventually("the change is written down", || lines().len() >= number);

@@ -1,4 +1,4 @@
-//! SIGTERM: the node hands its clients over and tells nobody that anything is gone.
+//! Draining on SIGTERM: the node closes its connections gradually and pushes no removals.
 
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -82,7 +82,8 @@ fn lists_itself_no_more(node: &Rollcall) {
     });
 }
 
-/// Reads one connection to its end, when told; a push on the way is a failure.
+/// Spawns a thread that reads until the connection closes and returns the time of the close. Any
+/// push fails the test.
 fn closed_without_a_push(mut client: RawClient) -> std::thread::JoinHandle<Instant> {
     std::thread::spawn(move || {
         let heard = client.until_closed(HANG);

@@ -1,4 +1,4 @@
-//! What clients and operators ask over HTTP.
+//! The HTTP APIs for clients and operators.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

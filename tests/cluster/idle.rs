@@ -1,4 +1,4 @@
-//! Silence: who may be silent for how long, and who is gone.
+//! The idle timeout: a silent connection is closed and its registrations are removed.
 
 use rollcall_tests::heartbeats::Heartbeats;
 use rollcall_tests::{HANG, Options, Registration, Rollcall, cpu};

@@ -1,4 +1,5 @@
-//! What lies in the data directory: who may use it, what damage costs, and what an orderly end leaves.
+//! The data directory: locking and permissions, recovery from damage, and the state after a
+//! graceful shutdown.
 
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
@@ -16,16 +17,16 @@ use rollcall_tests::{Options, Random, Rollcall, Text, cpu};
 const DAMAGED: &str = "journal damaged; keeping the intact records";
 const TORN: &str = "journal ends with an incomplete write; truncating it";
 const HOUR_MS: u64 = 3_600_000;
-/// What the journal may take beyond three times what it holds.
+/// The disk space that the journal may use beyond three times its live data.
 const DISK_SLACK_BYTES: u64 = 64 << 20;
 
-/// A segment that counts.
+/// A segment that the manifest lists.
 struct Segment {
     path: PathBuf,
     expected: Expected,
 }
 
-/// All segments that count, shard by shard, each shard's in the order in which they were begun.
+/// The current segments of each shard, oldest first.
 fn segments(data_dir: &Path) -> Vec<Vec<Segment>> {
     let journal = data_dir.join("journal");
     let current = fs::read(journal.join("current")).expect("the era that counts");
@@ -51,7 +52,8 @@ fn segments_of(folder: &Path, shard: u16) -> Vec<Segment> {
 }
 
 impl Segment {
-    /// Reads it: where the batch of each record begins, and the service it puts a publisher to.
+    /// Scans the segment. Returns each record's batch offset and, for a put, its service, followed
+    /// by the state of the tail.
     fn puts(&self) -> (Vec<(u64, Option<String>)>, Tail) {
         let mut scanner = Scanner::new(self.expected.clone());
         let mut records = Vec::new();
@@ -72,7 +74,7 @@ impl Segment {
         (records, scanner.finish())
     }
 
-    /// The services of the publishers whose records are in batches that have a byte there.
+    /// The services of the puts in batches that overlap this byte range.
     fn services_between(&self, from: u64, to: u64) -> BTreeSet<String> {
         let records = self.puts().0;
         let begins: BTreeSet<_> = records.iter().map(|(begin, _)| *begin).collect();
@@ -97,7 +99,7 @@ fn overwrite(path: &Path, at: u64, bytes: &[u8]) {
     written.expect("nobody else has it open");
 }
 
-/// The bytes of all files in a folder and those below it; some may go meanwhile.
+/// The total size of the files under a directory. Tolerates files that are deleted concurrently.
 fn bytes_below(path: &Path) -> u64 {
     let entries = fs::read_dir(path)
         .into_iter()
@@ -129,7 +131,7 @@ on_one_and_two_cores! {
         assert!(line.contains(&format!("process {}", node.pid())), "{line}");
         assert!(line.contains(&node.data_dir().display().to_string()), "{line}");
 
-        // The first has not noticed, and leaves nothing locked, however it ends.
+        // The first node is unaffected, and leaves no lock behind after a kill or a stop.
         node.client().heartbeat();
         node.kill();
         node.restart();
@@ -146,7 +148,7 @@ on_one_and_two_cores! {
         observer.subscribe_all(&services);
         let held = observer.lists_until(&services, &["a"]);
 
-        // The second stop comes before anybody is back.
+        // The second stop happens before any client has reconnected.
         for _ in 0..2 {
             assert_eq!(node.stop().code(), Some(0));
 
@@ -186,7 +188,8 @@ on_one_and_two_cores! {
         let block_end = BLOCK_BYTES as u64 * 2;
         let lost = segment.services_between(damaged_at, block_end);
         overwrite(&segment.path, damaged_at, &[0x5a; 16]);
-        // The head of a fragment that says it is longer than what there is of it, though no longer than its block has room for: none ever is.
+        // Append a truncated fragment. Its declared length exceeds the bytes written but fits the
+        // block, as that of any real fragment does.
         let room = BLOCK_BYTES - usize::try_from(len).expect("a few blocks") % BLOCK_BYTES;
         let says = u8::try_from((room - 7).min(200)).expect("at most 200");
         let mut begun = vec![0, 0, 0, 0, says, 0, 1];
@@ -202,7 +205,8 @@ on_one_and_two_cores! {
         }
         let [from, to, offset] = [(damage, "from"), (damage, "to"), (torn, "offset")].map(|(line, key)| line[key].as_u64());
         assert!(from.is_some_and(|from| from <= damaged_at), "{damage}");
-        // It ends with the block, or with the batch that goes on in the next.
+        // The damaged range ends with the block, or with the batch that continues in the next
+        // block.
         assert!(to.is_some_and(|to| (block_end..block_end + 1_000).contains(&to)), "{damage}");
         assert_eq!(offset, Some(len), "{torn}");
         assert_eq!(node.metric("rollcall_journal_damages_total"), 1);
@@ -215,7 +219,8 @@ on_one_and_two_cores! {
             assert!(is_lost || list.strings() == [Text::from(value.as_str())], "{list:#?}");
         }
 
-        // Who was lost is there again with its client, and nothing is read twice.
+        // Lost publishers return when their client registers again, and the damage is not read a
+        // second time.
         let mut publisher = node.client();
         publisher.publish_all(&services, "a", 1, &value);
         observer.lists_until(&gone, &[&value]);
@@ -241,7 +246,7 @@ on_one_and_two_cores! {
         cpu::release();
 
         for round in 0..3 {
-            // The last may not be begun: once all is whole again, a snapshot is on its way.
+            // The last segment may not exist yet, because a snapshot starts after each recovery.
             for segment in segments(node.data_dir()).into_iter().flatten().filter(|it| it.path.exists()) {
                 match round {
                     0 => overwrite(&segment.path.with_file_name(File::Manifest.to_string()), 12, &[0x5a]),
@@ -288,7 +293,7 @@ on_one_and_two_cores! {
         observer.subscribe_all(&services);
         assert_eq!(observer.lists_until(&services, &["b"]).len(), services.len());
 
-        // All of a shard.
+        // Remove a whole shard.
         node.kill();
         fs::remove_dir_all(&shard).expect("it was there");
         node.restart();
@@ -331,7 +336,7 @@ on_one_and_two_cores! {
             observer.subscribe_all(&services);
             let mut value;
             let mut disk = 0;
-            // The log grows until it is replaced.
+            // Grow the log until a snapshot replaces it.
             loop {
                 round += 1;
                 value = format!("{round} {padding}");
@@ -395,7 +400,7 @@ on_one_and_two_cores! {
         let services = ["old".to_owned()];
         let mut observer = node.client();
         observer.subscribe_all(&services);
-        // What was pushed by now would be heard before this answer, also from another core.
+        // Any push so far, even from another core, would arrive before the heartbeat response.
         assert_eq!(node.metric("rollcall_publishers_awaiting"), 1);
         observer.heartbeat();
         assert_eq!(observer.lists_heard(), [], "the disk may hold less than subscribers do");
@@ -410,7 +415,7 @@ on_one_and_two_cores! {
     fn a_life_without_a_journal_leaves_none_that_is_outdated(cores: usize) {
         let folder = tempfile::tempdir().expect("a temporary folder");
         write_journal(folder.path(), boot_id(), by_clock(0), by_clock(60_000));
-        // Not even what is damaged in it keeps the node from starting.
+        // Even a damaged journal does not prevent the start.
         fs::write(folder.path().join("journal/current"), b"damaged").expect("a folder of ours");
         let mut node = Rollcall::on(Options::cores(cores).set("data.journal", "off"), folder.path());
         assert!(!folder.path().join("journal").exists());
@@ -429,7 +434,8 @@ on_one_and_two_cores! {
         let version = by_clock(0);
         write_journal(folder.path(), boot_id(), version, by_clock(60_000));
         let manifest = folder.path().join("journal/0/0").join(File::Manifest.to_string());
-        // Killed when the manifest named the next segment, and nothing of that was written.
+        // Simulate a kill after the manifest listed the next segment but before that segment was
+        // written.
         let next = Manifest { key: 1, segments: vec![0, 1], is_last_to_begin: true, next_segment: 2 };
         fs::write(manifest, next.encode()).expect("a folder of ours");
 
@@ -442,7 +448,8 @@ on_one_and_two_cores! {
         publisher.publish_all(&["new".to_owned()], "a", 1, "new");
         observer.subscribe_all(&["new".to_owned()]);
         observer.list_of(&["new"]);
-        // A disk may be slow at any time; that file cannot be.
+        // The log may report a slow disk at any time, so check only that it does not mention this
+        // segment.
         let mut log = node.log().into_iter();
         assert_eq!(log.find(|line| line.contains("0000000001.segment")), None);
     }

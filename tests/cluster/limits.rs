@@ -1,4 +1,5 @@
-//! Load and bounds: no registration is refused for load, and what is beyond a limit is told so.
+//! Load and limits: load never causes a registration to be refused, and a request over a limit gets
+//! an explicit error.
 
 use std::io::{ErrorKind, Write};
 use std::time::{Duration, Instant};
@@ -11,7 +12,8 @@ use rollcall_tests::{HANG, Options, RawClient, Registration, Rollcall, Text, eve
 const CONNECTIONS: usize = 64;
 const BURST: usize = 1_000;
 
-/// One connection's burst: all requests written at once, all answers read; tells how long the last answer took.
+/// Writes a burst of requests at once and reads all responses. Returns the time until the last
+/// response.
 fn burst(mut client: RawClient, place: usize) -> Duration {
     let requests: Vec<_> = (0..BURST)
         .map(|number| {
@@ -47,7 +49,7 @@ on_one_and_two_cores! {
         let times: Vec<_> = bursts.into_iter().map(|burst| burst.join().expect("none was refused")).collect();
 
         let worst = times.into_iter().max().expect("there are some");
-        // The promise is for an optimized server.
+        // The one-second target applies to an optimized build.
         let limit = if cfg!(debug_assertions) { HANG } else { Duration::from_secs(1) };
         timing::report(&format!("{CONNECTIONS} bursts of {BURST} are answered, {cores} cores"), worst, limit);
     }

@@ -1,4 +1,5 @@
-//! Nodes find each other and lose each other, and strangers find nothing: each node has an address of its own in 127.0.0.0/8.
+//! Peer links: connecting, detecting failures and refusing unauthenticated peers. Each node has its
+//! own address in 127.0.0.0/8.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -11,14 +12,15 @@ fn told(node: &Rollcall) -> Json {
     http::get(node.addresses.session, "/api/links").json()
 }
 
-/// Those by which nodes know who is there. Meta nodes have links of their own for Raft beside them.
+/// The presence links, which track the liveness of peers. Meta nodes also have separate links for
+/// Raft.
 fn links(node: &Rollcall) -> Vec<Json> {
     let mut links = told(node)["links"].as_array().expect("a list").clone();
     links.retain(|link| link["purpose"] == "presence");
     links
 }
 
-/// Names of those at the other ends, with who has dialled.
+/// The peer name and direction of each presence link.
 fn ends(node: &Rollcall) -> Vec<String> {
     let end = |link: &Json| {
         let text = |value: &Json| value.as_str().expect("a text").to_owned();
@@ -38,7 +40,7 @@ fn know_each_other(node: &Rollcall, others: &[&str]) -> bool {
     ends(node) == both.collect::<Vec<_>>()
 }
 
-/// All three, which have links to each other.
+/// Starts all three nodes and waits until they are linked to each other.
 fn all(cluster: &Cluster) -> Vec<Rollcall> {
     let nodes = cluster.start_all();
     all_know_each_other(&nodes);
@@ -62,7 +64,7 @@ fn refused(node: &Rollcall, by: &str, reason: &str) -> u64 {
     node.metric(&format!("rollcall_link_refusals_total{labels}"))
 }
 
-/// Whether a line of this message says that.
+/// Whether a log line with this message contains `why`.
 fn says(node: &Rollcall, message: &str, why: &str) -> bool {
     let lines = node.logged(message);
     lines.iter().any(|line| line.to_string().contains(why))
@@ -111,7 +113,7 @@ fn a_frozen_node_is_missed_and_found_again_and_misses_nobody_for_its_own_standst
     all_know_each_other(&nodes);
     assert!(!says(&nodes[2], "link down", "no heartbeat"));
     let lost = |node: &Rollcall| node.metric("rollcall_link_reconnects_total");
-    // Those for Raft and data were missed, too.
+    // The Raft and data links may have been lost too.
     let lost = [lost(&nodes[0]), lost(&nodes[1])];
     assert!(
         lost.iter().all(|lost| (1..=3).contains(lost)),
@@ -141,7 +143,7 @@ fn strangers_are_refused_counted_and_told_of_and_the_links_of_the_others_stay() 
         let mut stranger = TcpStream::connect(cluster.links[0]).expect("it listens");
         stranger.write_all(&bytes).expect("a fresh socket");
         let mut heard = Vec::new();
-        // Closed over unread bytes: the end may come as a reset.
+        // The node closes with unread bytes, so the close may arrive as a reset.
         let _ = stranger.read_to_end(&mut heard);
         assert!(heard.is_empty(), "a stranger is told nothing");
     }
@@ -193,7 +195,8 @@ fn a_node_that_runs_no_meta_is_a_peer_and_one_with_a_copied_data_directory_is_no
         "peer link refused",
         "a copy of the other's data directory"
     ));
-    // Each time that it dials it has one for a moment, until the other end has said why not.
+    // Each time the duplicate node connects, it briefly has a link until the peer's refusal
+    // arrives.
     eventually("the twin has no link", || links(&twin).is_empty());
     let status = nodes[1].stop();
     assert!(status.success(), "{status}");
@@ -239,7 +242,7 @@ fn a_cluster_changes_to_certificates_node_by_node_and_takes_nobody_without_one_t
     let mut nodes = all(&cluster);
     assert!(!are_under_tls(&nodes));
     for index in 0..3 {
-        // Each has one of its own.
+        // Each node gets its own certificate.
         let name = format!("n{index}");
         let host = cluster.links[index].ip().to_string();
         certificates.order("sign", &[&name, "--for", "node", "--hosts", &host]);
@@ -257,7 +260,7 @@ fn a_cluster_changes_to_certificates_node_by_node_and_takes_nobody_without_one_t
         nodes[index] = Rollcall::on(options, &cluster.data_dir(index));
         all_know_each_other(&nodes);
     }
-    // It knows the secret, and has no certificate.
+    // This node has the shared secret but no certificate.
     let stranger = Rollcall::left_alone(cluster.guest("n9"));
     eventually("it is refused", || refused(&nodes[0], "us", "tls") > 0);
     assert!(links(&stranger).is_empty());

@@ -1,4 +1,5 @@
-//! Several nodes hold alike what operators set: whichever is asked, whichever dies, and whatever one of them held while it was alone.
+//! Operator settings are replicated: every node returns the same ones, they survive node failures,
+//! and a standalone node brings its own into a cluster.
 
 use std::collections::BTreeSet;
 use std::process::{Command, Output};
@@ -27,7 +28,7 @@ fn value(node: &Rollcall, data_id: &str) -> Json {
     http::get(node.addresses.meta, &path).json()["data"]["data"].clone()
 }
 
-/// Where clients are served, as this node lists it.
+/// The client addresses of all nodes, as this node lists them.
 fn servers(node: &Rollcall) -> BTreeSet<String> {
     let told = cluster_of(node);
     let listed = told["nodes"].as_array().into_iter().flatten();
@@ -67,7 +68,8 @@ fn status(node: &Rollcall, more: &[&str]) -> Output {
     command.args(more).output().expect("it runs")
 }
 
-/// Right after a start nodes are busy, and one that counts its clients too late is told of as a fault.
+/// Waits until `rollcall status` succeeds. Right after a start, a busy node that reports its client
+/// counts late shows up as a fault.
 fn all_well(node: &Rollcall) {
     eventually("the cluster is told to be well", || {
         status(node, &[]).status.success()
@@ -78,7 +80,7 @@ fn all_well(node: &Rollcall) {
 fn what_operators_set_at_one_node_acts_at_every_other() {
     let cluster = Cluster::new();
     let mut nodes = start(&cluster);
-    // Not in the list: it follows, and forwards.
+    // This node is not in the meta list, so it follows the replicated state and forwards commands.
     nodes.push(Rollcall::with(cluster.guest("guest")));
     all_in_step(&nodes);
     let service = Registration::new("service", "pub");
@@ -291,7 +293,7 @@ fn a_wiped_node_takes_the_place_of_its_former_self_and_learns_everything() {
             voters.len() == 3 && !voters.contains(&before)
         });
     }
-    // A majority without the one that was there all the time.
+    // Kill an original voter, so that the majority must include the wiped node.
     nodes[0].kill();
     nodes[2].put_config("kept", 2, "still");
     assert_eq!(value(&nodes[2], "kept"), "still");

@@ -1,4 +1,4 @@
-//! Text that clients supply stays text over every API, and no value that they supply ends a node.
+//! Client-supplied text stays text over every API, and no client-supplied value crashes a node.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};

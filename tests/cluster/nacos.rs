@@ -10,10 +10,11 @@ use std::time::{Duration, Instant};
 use rollcall_tests::{Cluster, Options, PATIENCE, Rollcall, cpu, eventually, http};
 use serde_json::json;
 
-/// How a beat is answered.
+/// The response codes of a heartbeat for a known and an unknown instance.
 const HEARD: u32 = 10_200;
 const UNKNOWN: u32 = 20_404;
-/// How the later HTTP APIs say that an instance is not there, and that a parameter is wrong.
+/// The error codes of the v2 and v3 HTTP APIs for a missing instance, an invalid parameter and a
+/// denied request.
 const NO_INSTANCE: u32 = 21_003;
 const INVALID: u32 = 20_002;
 const DENIED: u32 = 10_001;
@@ -118,7 +119,7 @@ on_one_and_two_cores! {
     }
 }
 
-/// Asks one of these nodes after the other, as clients do that speak HTTP.
+/// Sends requests to these nodes in turn, as HTTP clients do.
 #[derive(Clone)]
 struct Anyone {
     nodes: Vec<std::net::SocketAddr>,
@@ -142,9 +143,11 @@ impl Anyone {
         http::request(node, method, &path, None)
     }
 
-    /// Has all instances beat for so long, and sees at every node that each of them is there.
+    /// Sends heartbeats for all instances for a while, and asserts that every node keeps listing
+    /// them as healthy.
     ///
-    /// Each beats by itself, as clients do: while slots change hands an answer takes half a second, and a few in a row are a silence too long.
+    /// Each instance has its own thread, as with real clients. While slots move, a response can
+    /// take half a second, and a few of those in sequence would exceed the heartbeat timeout.
     fn beat(&self, during: Duration) {
         let began = Instant::now();
         std::thread::scope(|scope| {
@@ -170,7 +173,7 @@ impl Anyone {
     }
 }
 
-/// Of enough instances that every node keeps some.
+/// Enough instances that every node holds some leases.
 const PORTS: std::ops::Range<u16> = 80..92;
 
 #[test]
@@ -187,7 +190,7 @@ fn clients_without_a_connection_may_ask_any_node_also_while_one_is_gone() {
             list["hosts"].as_array().map(Vec::len) == Some(PORTS.len())
         });
     }
-    // Longer than an instance may be silent.
+    // Longer than the instances' delete timeout.
     anyone.beat(Duration::from_secs(8));
 
     nodes.remove(1).kill();

@@ -1,4 +1,5 @@
-//! What operators do at noon: a cluster grows and shrinks while clients publish, and none of them notices.
+//! Routine operations: a cluster grows and shrinks while clients publish, and no client is
+//! affected.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -10,8 +11,8 @@ use rollcall_tests::{Certificates, Cluster, PATIENCE, Rollcall, eventually, http
 
 use rollcall_tests::truth::{all_see, publisher, services, settled, subscribers};
 
-/// What `rollcall` prints when it tells a cluster something through this node; an error says why not. Where nobody leads for a moment it is told
-/// again, as an operator would.
+/// Runs an admin command through this node. Returns its standard output, or its standard error on
+/// failure. Retries while there is no Raft leader, as an operator would.
 fn tell(node: &Rollcall, words: &str) -> Result<String, String> {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -30,7 +31,7 @@ fn tell(node: &Rollcall, words: &str) -> Result<String, String> {
     }
 }
 
-/// How many slots a node owns, and of how many it has copies.
+/// The number of slots that a node owns and the number that it replicates.
 fn held(asked: &Rollcall, name: &str) -> (u64, u64) {
     let told = http::get(asked.addresses.session, "/api/cluster").json();
     let nodes = told["nodes"].as_array().expect("a list");
@@ -59,7 +60,7 @@ fn a_drained_node_can_be_stopped_for_good_and_nobody_notices() {
         "{told}"
     );
     assert_eq!(held(&nodes[1], "n2"), (0, 0));
-    // It is drained until operators say otherwise, not until its host is started again.
+    // The drained state survives a restart. Only an operator can cancel it.
     nodes[2].stop();
     nodes[2].restart();
     settled(&nodes);
@@ -119,7 +120,7 @@ fn a_new_node_gets_its_part_when_operators_let_it_and_copies_are_as_many_as_they
     all_see(&mut watching, &["fewer copies"]);
 }
 
-/// An operator who asks where a change is reads it in the logs of the nodes that it went through.
+/// An operator can trace a change through the logs of the nodes that handled it.
 #[test]
 fn a_change_is_followed_from_the_client_that_publishes_to_the_one_that_is_pushed() {
     let cluster = Cluster::new().set("log.follow_one_in", 1);
@@ -166,7 +167,7 @@ fn a_change_is_followed_from_the_client_that_publishes_to_the_one_that_is_pushed
     assert!(steps.is_sorted(), "{steps:?}");
 }
 
-/// The id of a node.
+/// The ID of the node with this name.
 fn id(asked: &Rollcall, name: &str) -> String {
     let told = http::get(asked.addresses.session, "/api/cluster").json();
     let mut nodes = told["nodes"].as_array().expect("a list").iter();
@@ -175,7 +176,7 @@ fn id(asked: &Rollcall, name: &str) -> String {
     id.expect("a text").to_owned()
 }
 
-/// The nodes that run meta, as any node tells it.
+/// The names of the meta nodes, as this node reports them.
 fn metas(asked: &Rollcall) -> Vec<String> {
     let told = http::get(asked.addresses.session, "/api/cluster").json();
     let nodes = told["nodes"].as_array().expect("a list").iter();
@@ -205,7 +206,7 @@ fn another_node_runs_meta_in_the_place_of_one_and_the_truth_goes_on() {
     });
     publisher.publish_all(&services(), "here", 2, "replaced");
     all_see(&mut watching, &["replaced"]);
-    // Of the present three two are left, which are enough.
+    // Two of the three current voters remain, which is a majority.
     let gone = id(&nodes[3], "n1");
     nodes[0].kill();
     nodes[1].kill();
@@ -214,7 +215,7 @@ fn another_node_runs_meta_in_the_place_of_one_and_the_truth_goes_on() {
     nodes[3].stop();
     nodes[3].restart();
     settled(&nodes[2..]);
-    // It votes again, though no list names it.
+    // The restarted node votes again, although no configured meta list names it.
     eventually("both decide", || metas(&nodes[2]) == ["n2", "new"]);
     publisher.publish_all(&services(), "here", 3, "two are left");
     all_see(&mut watching[2..3], &["two are left"]);
@@ -250,7 +251,8 @@ fn a_cluster_goes_on_from_one_meta_node_when_the_others_are_lost_for_good() {
     settled(&nodes);
     publisher.publish_all(&services(), "here", 2, "alone");
     all_see(&mut watching, &["alone"]);
-    // Whoever was given up ends by itself when it hears of it, and joins with nothing.
+    // A node that the recovery excluded exits when it learns of that. It can rejoin with an empty
+    // data directory.
     let given_up = cluster.options(1);
     let mut given_up = given_up.command(&Addresses::free(), &cluster.data_dir(1));
     let mut given_up = given_up.spawn().expect("the binary");
@@ -285,12 +287,12 @@ fn what_operators_have_set_is_put_back_elsewhere() {
     assert!(refused.contains("missing field"), "{refused}");
 }
 
-/// Whoever relies on an alarm relies on its metric.
+/// An alert works only if its metric is exported.
 #[test]
 fn all_that_alarms_and_dashboard_ask_for_is_told() {
     let cluster = Cluster::new();
     let alone = cluster.options(0).set("cluster.meta", cluster.links[0]);
-    // Only a node with a certificate tells when it ends.
+    // Only a node with a certificate exports the expiry metric.
     let certificates = Certificates::new();
     let alone = certificates.on(alone);
     let told = http::get(Rollcall::with(alone).addresses.data, "/metrics").body;

@@ -1,4 +1,4 @@
-//! Services for whoever has nothing but a shell: plain HTTP, and the commands that speak it.
+//! The `/v1` HTTP API and the shell commands that use it.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
@@ -93,7 +93,7 @@ fn a_shell_provides_a_service_for_as_long_as_its_command_runs_and_sees_who_does(
     assert_eq!(provide.wait().expect("it ends").code(), Some(3));
     assert_eq!(said.next().as_deref(), Some("- 10.0.0.1:80"));
 
-    // Without a command it is there until it is told to go.
+    // Without `--while`, the provider stays registered until the command gets a signal.
     let mut provide = rollcall(&node, &["publish", "shop", "10.0.0.2:80"]);
     let mut provide = provide.spawn().expect("it runs");
     assert_eq!(said.next().as_deref(), Some("+ 10.0.0.2:80"));
@@ -139,7 +139,7 @@ fn commands_of_a_shell_outlast_a_restart_of_their_node() {
 #[test]
 fn a_demonstration_shows_who_comes_and_ends_when_it_is_told_to() {
     cpu::claim();
-    // The usual ports, at addresses of this test alone.
+    // The demo uses the default ports, so give it addresses that are unique to this test process.
     let [low, high, ..] = std::process::id().to_le_bytes();
     let at = format!("127.{}.{low}.1", 100 + high % 100);
     let mut demo = Command::new(binary());

@@ -1,4 +1,5 @@
-//! What a session pushes, to whom, how often, and what it does when a client does not take it.
+//! Pushes: their content, recipients and frequency, and retries when a client does not acknowledge
+//! them.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -15,7 +16,8 @@ fn publish(client: &mut RawClient, registration: &Registration, strings: &[&str]
     client.register_well(&registration.publish(Some(&strings)));
 }
 
-/// A subscriber that does not take pushes gets the newest list again; `refusal` is how it declines.
+/// Asserts that a subscriber that fails pushes gets the latest list again. `refusal` selects how it
+/// fails them.
 fn is_sent_again(cores: usize, refusal: Acknowledge) {
     let node = Rollcall::start(cores);
     let mut publisher = node.client();
@@ -90,7 +92,8 @@ on_one_and_two_cores! {
             zones: [("OTHER".to_owned(), vec!["value".into()])].into(),
         };
         assert_eq!(list, expected);
-        // Milliseconds since 2019, shifted by 15: clients compare it with what the original gave them.
+        // Milliseconds since 2019, shifted left by 15 bits. Clients compare it with versions that
+        // they received from SOFARegistry.
         let milliseconds = (list.version >> 15) + 1_546_272_000_000;
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970").as_millis();
         assert!(now.abs_diff(u128::try_from(milliseconds).expect("positive")) < 3_600_000, "version {}", list.version);
@@ -118,7 +121,7 @@ on_one_and_two_cores! {
 
         let empty = client.list();
         assert!(empty.zones.is_empty() && empty.version > full.version, "{empty:?}");
-        // One that comes later is told the same: known, and empty.
+        // A later subscriber gets the same version: the service is known but empty.
         let mut late = node.client();
         late.register_well(&Registration::new("leaving", "late").subscribe("global"));
         assert_eq!(late.list().version, empty.version);

@@ -1,4 +1,5 @@
-//! Data directories that earlier builds have left: a node starts on them, and everybody and everything in them is there.
+//! A node starts on data directories recorded from earlier builds and serves all their publishers
+//! and settings.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -7,7 +8,7 @@ use std::path::{Path, PathBuf};
 use rollcall_tests::{Options, Rollcall, cpu, http};
 use serde_json::{Value as Json, json};
 
-/// By service: its version and its strings.
+/// The version and strings of each service.
 type Lists = BTreeMap<String, Json>;
 
 fn golden(name: &str) -> PathBuf {
@@ -33,7 +34,8 @@ fn recorded(name: &str) -> Lists {
     serde_json::from_slice(&text).expect("lists")
 }
 
-/// All lists, as a subscriber of a node on a copy of this recording is shown them before any publisher is back.
+/// The first list of each service that a new subscriber receives, before any publisher has
+/// reconnected.
 fn shown(node: &Rollcall, services: Vec<String>) -> Lists {
     let mut observer = node.client();
     observer.subscribe_all(&services);
@@ -79,7 +81,8 @@ on_one_and_two_cores! {
         let node = Rollcall::on(Options::cores(cores), folder.path());
         cpu::release();
 
-        // On any machine but that of the recording they are held for a while, and then shown under versions of their own.
+        // Except on the machine that made the recording, the lists are held for a while and then
+        // pushed with new versions.
         let shown = shown(&node, recorded.keys().cloned().collect());
         for (service, list) in recorded {
             assert_eq!(shown[&service]["strings"], list["strings"], "{service}");
@@ -90,7 +93,8 @@ on_one_and_two_cores! {
     }
 }
 
-/// What builds left that gave services to cores by points on a ring: on three cores, and on two.
+/// The recordings come from builds that assigned services to cores with a hash ring. They were made
+/// with three cores and with two.
 #[test]
 fn services_go_to_the_cores_that_have_their_slots_on_whatever_number_of_cores() {
     for (name, cores) in [
@@ -113,7 +117,7 @@ fn services_go_to_the_cores_that_have_their_slots_on_whatever_number_of_cores() 
         let mut node = Rollcall::on(Options::cores(cores), folder.path());
         is_whole(&node);
 
-        // Each has all that is its own in a journal of its own.
+        // After the redistribution, each core's journal holds all of that core's services.
         node.kill();
         node.restart();
         is_whole(&node);

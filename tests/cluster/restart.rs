@@ -1,4 +1,4 @@
-//! The server goes and comes back; its clients and their lists do not suffer.
+//! A node restart does not disrupt clients or their lists.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ fn publisher(node: &Rollcall, services: &[String], name: &str) -> RawClient {
     client
 }
 
-/// A client that subscribed to each service and was shown nothing yet.
+/// A client that has subscribed to each service and has not read any list yet.
 fn subscriber(node: &Rollcall, services: &[String]) -> RawClient {
     let mut client = node.client();
     client.subscribe_all(services);
@@ -33,7 +33,7 @@ fn versions(lists: &[List]) -> BTreeMap<Text, i64> {
     versions.collect()
 }
 
-/// All lists are as wanted, one of each service, and none is older than before.
+/// Asserts that there is exactly one list per service and that none is older than in `before`.
 fn assert_whole(lists: &[List], count: usize, before: &BTreeMap<Text, i64>) {
     assert_eq!(
         lists.len(),
@@ -137,7 +137,8 @@ on_one_and_two_cores! {
         node.kill();
         node.restart();
 
-        // Nobody is back: both are awaited, and one of them not any more.
+        // No client has reconnected, so both publishers are in their grace period. Disabling one
+        // ends its grace period.
         observe(&node).list_of(&["pay", "shop"]);
         turn(&node, "clientOff", "shop");
         observe(&node).list_of(&["pay"]);
@@ -156,7 +157,8 @@ on_one_and_two_cores! {
         let began = Instant::now();
         node.restart();
 
-        // Until the grace is over everybody is listed, whoever asks and whoever is back.
+        // During the grace period, every subscriber sees all publishers, whether or not they have
+        // reconnected.
         let mut subscriber = subscriber(&node, &services);
         assert_whole(&subscriber.lists_until(&services, &everybody), services.len(), &before);
         assert_eq!(node.metric("rollcall_publishers_awaiting"), 60);
@@ -171,7 +173,8 @@ on_one_and_two_cores! {
     }
 
     fn who_comes_back_counting_from_one_again_stays_listed(cores: usize) {
-        // An application that keeps its key over its own restart, and ended with the node.
+        // Simulate an application that goes down with the node and reuses its registration ID after
+        // its own restart.
         let mut node = Rollcall::with(Options::cores(cores).set("data.return_grace_ms", 2_000));
         let services = services(2);
         let mut publisher = node.client();
@@ -185,7 +188,7 @@ on_one_and_two_cores! {
         let mut publisher = node.client();
         publisher.publish_all(&services[..1], "a", 1, "after");
 
-        // The other's end shows that the grace is over.
+        // The removal of the other service's publisher shows that the grace period is over.
         observer.lists_until(&services[1..], &[]);
         let list = subscriber(&node, &services[..1]).list();
         assert_eq!(list.strings(), ["after"]);
@@ -227,7 +230,7 @@ fn lists_are_whole_on_whatever_number_of_cores_comes_next() {
     let mut value = "a".to_owned();
     for (version, cores) in [(2, 2), (3, 1), (4, 2), (5, 2)] {
         node.kill();
-        // Whatever moment a start on yet another number of cores is killed at.
+        // Kill starts with a different core count at various moments.
         for millis in [10, 40, 80, 160] {
             node.restart_on_and_kill(3 - cores, Duration::from_millis(millis));
         }
@@ -237,7 +240,7 @@ fn lists_are_whole_on_whatever_number_of_cores_comes_next() {
         let lists = subscriber.lists_until(&services, &[&value, "b"]);
         assert_whole(&lists, services.len(), &versions(&held));
 
-        // One has news when it is back, the other has not.
+        // One publisher reconnects with a new value, the other with the same one.
         value = format!("a, round {version}");
         publishers = [node.client(), node.client()];
         publishers[0].publish_all(&services, "a", version, &value);

@@ -1,4 +1,4 @@
-//! Our own client for Rust, in both its forms: for programs that wait, and for those on tokio.
+//! The `rollcall-client` crate, in both its blocking and its tokio form.
 
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Duration;
@@ -11,10 +11,10 @@ use rollcall_tests::access::key;
 use rollcall_tests::truth::settled;
 
 const SERVICE: &str = "com.example.Echo";
-/// More than a server is told at once.
+/// More registrations than the client sends to a server in one batch.
 const MANY: usize = 600;
 
-/// A client of either form, in the words of a program that waits.
+/// A client of either form behind one blocking interface.
 enum Rust {
     Waits(Client),
     Tokio(::tokio::runtime::Runtime, tokio::Client),
@@ -98,7 +98,7 @@ impl Subscriber<'_> {
         .expect("a change")
     }
 
-    /// Reads changes until the list is this; gives the lengths of those on the way.
+    /// Reads changes until the list equals `texts`. Returns the length of each list received.
     fn lists_until(&mut self, texts: &[&str]) -> Vec<usize> {
         let mut lengths = Vec::new();
         loop {
@@ -119,7 +119,7 @@ fn at(node: &Rollcall) -> Settings {
         .patience(PATIENCE)
 }
 
-/// What happens to a client, as it comes.
+/// Adds an event handler to the settings and returns the receiver of its events.
 fn heard(settings: Settings) -> (Settings, Receiver<Event>) {
     let (tell, told) = sync_channel(100 * MANY);
     let settings = settings.on_event(move |event| drop(tell.try_send(event.clone())));
@@ -151,11 +151,11 @@ on_one_and_two_cores! {
             publisher.unregister();
             assert_eq!(list.change().went.len(), 2);
 
-            // One that dies takes nothing back.
+            // This provider disconnects without unregistering.
             let mut provider = node.client();
             provider.register_well(&Registration::new(SERVICE, "other").publish(Some(&["10.0.0.2:80".into()])));
             list.lists_until(&["10.0.0.2:80"]);
-            // Who looks away and looks again at once is told again.
+            // Resubscribing immediately after unsubscribing delivers the list again.
             drop(list);
             let mut list = client.subscribe(SERVICE);
             list.lists_until(&["10.0.0.2:80"]);
@@ -269,7 +269,8 @@ on_one_and_two_cores! {
     }
 }
 
-/// It knows the others by the list that it asked for while its own node was there.
+/// The client knows the other nodes from the server list that it fetched while its first node was
+/// up.
 #[test]
 fn a_node_that_dies_is_replaced_by_another() {
     let cluster = Cluster::new();
@@ -302,7 +303,7 @@ fn a_node_that_dies_is_replaced_by_another() {
         let list = seen.peek().unwrap_or_default();
         list.len() == 1 && &*list[0] == "10.0.0.1:81"
     });
-    // Nobody was ever shown less.
+    // No list in between was shorter.
     while let Some(change) = list.next_within(Duration::ZERO) {
         assert_eq!(change.list.len(), 1);
     }

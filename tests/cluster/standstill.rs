@@ -1,4 +1,4 @@
-//! A node that stood still judges nobody by that time.
+//! After a stall, a node does not count the stalled time against its clients.
 
 use std::time::{Duration, Instant};
 
@@ -7,10 +7,10 @@ use rollcall_tests::{Options, RawClient, Registration, Rollcall, Text, cpu, even
 
 use rollcall_tests::heartbeats::Heartbeats;
 
-/// Longer than the idle close of these nodes.
+/// Longer than the idle timeout of these nodes.
 const PAUSE: Duration = Duration::from_secs(5);
 
-/// Stops a node, and lets it go on after the pause.
+/// Suspends a node, runs `meanwhile`, and resumes the node after the pause.
 fn pause(node: &Rollcall, meanwhile: impl FnOnce()) {
     freeze(node.pid());
     let over = Instant::now() + PAUSE;
@@ -47,7 +47,8 @@ on_one_and_two_cores! {
 
         pause(&node, || {
             drop(dead);
-            // These give up and come back, under the same names; the others are merely quiet.
+            // These clients time out and reconnect with the same registration IDs. The others only
+            // stay silent.
             for (number, client) in clients.iter_mut().enumerate().take(6) {
                 *client = node.client();
                 publishes(client, number);
@@ -55,7 +56,7 @@ on_one_and_two_cores! {
         });
 
         let _beats: Vec<_> = clients.iter().chain([&observer]).map(Heartbeats::of).collect();
-        // Only who died is missing at last, and nobody before.
+        // In the end only the dead client is missing, and no live one is ever missing.
         let all: Vec<Text> = (0..12).map(|number| value(number).as_str().into()).collect();
         observer.list_until(|list| {
             let listed = list.strings();

@@ -1,4 +1,5 @@
-//! Starts that cannot succeed: one line that says what is wrong, and an exit code that says whose turn it is.
+//! Startup. A failed start prints one line that names the problem, and its exit code distinguishes
+//! bad usage from an unavailable resource.
 
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
@@ -10,7 +11,7 @@ use rollcall_tests::{Rollcall, eventually, seccomp, timing};
 const USAGE: i32 = 64;
 const UNAVAILABLE: i32 = 69;
 
-/// The exit code and what was said on standard error.
+/// Runs the command and returns its exit code and standard error.
 fn outcome(command: &mut Command) -> (Option<i32>, String) {
     let output = command
         .env("RUST_BACKTRACE", "0")
@@ -89,7 +90,7 @@ on_one_and_two_cores! {
 
         let took = started.elapsed();
         node.client().heartbeat();
-        // The promise is 100 ms on a quiet machine.
+        // The target is 100 ms on an idle machine.
         timing::report(&format!("a node is ready, {cores} cores"), took, Duration::from_secs(3));
     }
 }
@@ -132,7 +133,7 @@ fn no_cores_are_exit_code_64() {
     one_line(&said);
 }
 
-/// An operator who changes what is logged need not stop anything.
+/// An operator can change the log filter without a restart.
 #[test]
 fn a_hangup_reads_the_filter_of_the_log_again_and_stops_nothing() {
     let folder = tempfile::tempdir().expect("a temporary folder");
@@ -184,7 +185,7 @@ fn a_service_manager_is_asked_to_wait_and_then_told() {
     );
 }
 
-/// Only where io_uring is demanded: otherwise the node falls back to epoll.
+/// This applies only if io_uring is required. Otherwise the node falls back to epoll.
 #[test]
 fn a_filter_that_forbids_io_uring_is_one_line_and_exit_code_69() {
     let data_dir = tempfile::tempdir().expect("a temporary folder");
@@ -195,7 +196,7 @@ fn a_filter_that_forbids_io_uring_is_one_line_and_exit_code_69() {
         let options = Options::cores(1).set("node.runtime", "io_uring");
         let mut node = options.command(&Addresses::free(), data_dir.path());
 
-        // A filter stays with its thread.
+        // A seccomp filter cannot be removed, so install it on a separate thread.
         let filtered = std::thread::spawn(move || {
             seccomp::refuse(&seccomp::IO_URING_CALLS, errno);
             outcome(&mut node)

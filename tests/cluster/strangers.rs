@@ -1,6 +1,8 @@
-//! Strangers at every port of a node that lets in whom it knows: with no certificate, with wrong ones, and with bits turned on their way.
+//! Every port that requires client certificates rejects peers with no certificate, an invalid one,
+//! or a corrupted handshake.
 //!
-//! `ROLLCALL_STRANGERS=10000 cargo test --workspace --test cluster strangers` has so many come to each port.
+//! `ROLLCALL_STRANGERS=10000 cargo test --workspace --test cluster strangers` sets the number of
+//! attempts per port.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
@@ -22,13 +24,13 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, version};
 
-/// How many come to each port unless more are asked for.
+/// The default number of attempts per port.
 const FEW: u64 = 200;
 
-/// Somebody who wants to be let in.
+/// A TLS client identity.
 struct Face {
     what: &'static str,
-    /// By TLS 1.2 and 1.3.
+    /// The configurations for TLS 1.2 and TLS 1.3.
     configs: [Arc<ClientConfig>; 2],
 }
 
@@ -57,13 +59,13 @@ impl Face {
         }
     }
 
-    /// Whether it hears anything after it said `word`.
+    /// Whether the port responds to its request when it comes from this identity.
     fn is_heard(&self, version: usize, port: &Port, turned: Option<(usize, u8)>) -> bool {
         let name = ServerName::try_from("localhost").expect("a name");
         let tls = ClientConnection::new(Arc::clone(&self.configs[version]), name);
         let mut tls = tls.expect("a client");
         let socket = TcpStream::connect(port.address).expect("it listens");
-        // Where a length was turned, both sides wait for more.
+        // A flipped bit in a length makes both sides wait for more, so use a short timeout.
         let patience = turned.map_or(10_000, |_| 100);
         socket
             .set_read_timeout(Some(Duration::from_millis(patience)))
@@ -85,13 +87,13 @@ fn read(certificates: &Certificates, name: &str) -> Vec<CertificateDer<'static>>
     found.map(|found| found.expect("a certificate")).collect()
 }
 
-/// What `rollcall tls` has made.
+/// Loads a certificate and key that `rollcall tls` generated.
 fn made(certificates: &Certificates, name: &str) -> Shown {
     let key = PrivateKeyDer::from_pem_file(certificates.file(&format!("{name}.key")));
     (read(certificates, name), key.expect("a key"))
 }
 
-/// One that the authority signed, and never should have.
+/// Signs a certificate with the real authority after `change` has made it invalid.
 fn signed(
     certificates: &Certificates,
     authority: &str,
@@ -110,7 +112,7 @@ fn signed(
     (vec![certificate.der().clone()], key)
 }
 
-/// A socket on which one bit of what is sent may be turned.
+/// A socket that can flip one bit of the data that it sends.
 struct Wire {
     socket: TcpStream,
     turned: Option<(usize, u8)>,
@@ -143,12 +145,12 @@ impl Write for Wire {
     }
 }
 
-/// A port, and what it answers if it knows who says it.
+/// A port, and a request that it answers for an authenticated peer.
 struct Port {
     what: &'static str,
     address: SocketAddr,
     word: Vec<u8>,
-    /// Who signs for those that are let in.
+    /// The authority whose certificates the port accepts.
     authority: &'static str,
 }
 
@@ -182,7 +184,7 @@ fn ports(node: &Rollcall, links: SocketAddr) -> Vec<Port> {
     ]
 }
 
-/// What a node says first to another.
+/// The first message of the peer handshake.
 fn hello() -> Vec<u8> {
     let identity = Identity {
         cluster: "tests".into(),
@@ -207,7 +209,7 @@ fn hello() -> Vec<u8> {
     word
 }
 
-/// Everybody who is not to be let in where `authority` signs.
+/// The identities that a port which trusts `authority` must reject.
 fn strangers(certificates: &Certificates, authority: &str) -> Vec<Face> {
     let face = |what, shown| Face::new(what, certificates, Some(shown));
     let another = Certificates::new();

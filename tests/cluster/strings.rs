@@ -1,4 +1,4 @@
-//! Strings arrive as they were sent, whatever they are.
+//! Any string is delivered unchanged.
 
 use rollcall_tests::text::hard_strings;
 use rollcall_tests::{Registration, Rollcall};
@@ -21,7 +21,7 @@ on_one_and_two_cores! {
         let mut subscriber = node.client();
         subscriber.register_well(&Registration::new("bytes", "s").subscribe("zone"));
         assert!(subscriber.list().zones.is_empty());
-        // A text of 9 units in chunks of 2, 3, 0 and 4: legal, and not what an encoder would write.
+        // Nine units in chunks of 2, 3, 0 and 4. This is valid, but no encoder would write it.
         let chunks = b"s\x00\x02abs\x00\x03cdes\x00\x00S\x00\x04fghi";
         let whole = publisher.request(&Registration::new("bytes", "p").publish(Some(&["MARK".into()])));
         let mark = b"\x04MARK";

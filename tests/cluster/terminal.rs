@@ -1,4 +1,4 @@
-//! What whoever has only a terminal is shown: `rollcall top`, and names that a shell completes.
+//! The terminal tools: `rollcall top` and shell completion.
 
 use std::net::{SocketAddr, TcpListener};
 use std::process::Command;
@@ -8,7 +8,7 @@ use rollcall_tests::program::binary;
 use rollcall_tests::text::Text;
 use rollcall_tests::{Cluster, RawClient, Registration, Rollcall, eventually, http, timing};
 
-/// With all that a name of a service may have.
+/// A service name with all the usual special characters.
 const ECHO: &str = "com.example.Echo:1.0@DEFAULT";
 
 fn publish(client: &mut RawClient, service: &str, version: i64, value: &str) {
@@ -16,7 +16,7 @@ fn publish(client: &mut RawClient, service: &str, version: i64, value: &str) {
     client.register_well(&registration.publish(Some(&[Text::from(value)])));
 }
 
-/// What `rollcall top` prints, and the names of its services with the numbers behind them.
+/// Runs `rollcall top`. Returns its output and the cells of each row of the service table.
 fn top(at: SocketAddr) -> (String, Vec<Vec<String>>) {
     let mut command = Command::new(binary());
     command.args(["top", "--once", "--http", &at.to_string()]);
@@ -108,7 +108,7 @@ fn a_silent_node_does_not_make_the_shell_wait() {
     let flags = completed(&format!("rollcall drain --http {at} --ca"), "--ca");
 
     assert_eq!((&*names, &*flags), ("", "--cancel\n"));
-    // It would be given up after 5 s otherwise.
+    // The ordinary request timeout would take 5 s.
     timing::report(
         "completion with a silent node",
         begun.elapsed(),

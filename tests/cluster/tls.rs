@@ -1,4 +1,4 @@
-//! Clients and operators of a node that lets in whom it knows, and hears nothing in the clear.
+//! Clients and operators of a node that requires certificates and refuses plaintext.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -9,7 +9,7 @@ use rollcall_tests::{Certificates, Options, Rollcall, cpu, eventually};
 #[test]
 fn operators_are_known_by_their_certificates_until_those_are_revoked() {
     let certificates = Certificates::new();
-    // Nobody gives orders for coming from this host.
+    // Loopback connections get no admin permissions.
     let options = Options::cores(1).set("admin.trust_loopback", "false");
     let node = Rollcall::with(certificates.on(options));
     let status = |name| {
@@ -26,7 +26,7 @@ fn operators_are_known_by_their_certificates_until_those_are_revoked() {
         asked.status.success()
     };
     assert!(ordered("operator", "one") && !ordered("client", "two"));
-    // A node's own proves that it is that node, and opens no door.
+    // A node certificate identifies the node but gives no access to the admin API.
     assert!(!status("node").0);
 
     certificates.order("revoke", &["another"]);
@@ -40,7 +40,7 @@ fn operators_are_known_by_their_certificates_until_those_are_revoked() {
     assert!(status("operator").0);
     cpu::release();
 
-    // Without a signal: a file that was replaced is seen to be.
+    // The node detects a replaced file without a signal.
     certificates.order(
         "sign",
         &["node", "--for", "node", "--hosts", "elsewhere.example"],

@@ -1,4 +1,5 @@
-//! Several nodes show one truth: what is published at any of them is listed at all, whichever node owns it, dies or stands still.
+//! All nodes serve the same lists, wherever a publisher registers and whichever node owns its slot,
+//! dies or stalls.
 
 use std::net::TcpStream;
 
@@ -12,7 +13,8 @@ fn start(cluster: &Cluster) -> Vec<Rollcall> {
     nodes
 }
 
-/// Any node tells of a service with two publishers and two subscribers, wherever those are.
+/// Asserts that this node reports both publishers and both subscribers of each service, whichever
+/// nodes they are connected to.
 fn tells_of_the_whole_cluster(node: &Rollcall) {
     for service in services() {
         let parts = format!("dataId={service}&instanceId=DEFAULT_INSTANCE_ID&group=DEFAULT_GROUP");
@@ -113,7 +115,7 @@ fn nodes_that_were_all_killed_show_nobody_less_in_whatever_order_they_are_back()
         let (first, last) = (order[0].min(order[1]), order[0].max(order[1]));
         let (before, behind) = nodes.split_at_mut(last);
         std::thread::scope(|scope| {
-            // Two make a majority; neither is ready without the other.
+            // Two nodes form a majority, so neither gets ready without the other.
             scope.spawn(|| before[first].restart());
             scope.spawn(|| behind[0].restart());
         });
@@ -131,7 +133,8 @@ fn nodes_that_were_all_killed_show_nobody_less_in_whatever_order_they_are_back()
     }
 }
 
-/// A node that is back is sent copies of the very versions that it had: of services in which nothing happens.
+/// For services that have not changed, a restarted node receives snapshots of the very versions
+/// that it already has.
 #[test]
 fn what_a_node_was_given_twice_is_there_after_all_were_killed() {
     let cluster = Cluster::new();

@@ -3,7 +3,7 @@
 use rollcall_tests::access::{done, key, order};
 use rollcall_tests::{Client, Options, Published, Rollcall, eventually, http};
 
-/// Those that take a name and a password.
+/// The clients that accept a user name and a password.
 const WITH_PASSWORD: [Published; 5] = [
     Published::Nacos("3.2.1"),
     Published::Nacos("1.4.8"),
@@ -12,7 +12,7 @@ const WITH_PASSWORD: [Published; 5] = [
     Published::NacosNode,
 ];
 
-/// A client that has a key.
+/// Starts a client with an access key.
 fn client(kind: Published, node: &Rollcall, name: &str, secret: &str) -> Client {
     let shown = [("ACCESS_KEY", name), ("SECRET_KEY", secret)];
     let mut client = Client::told(kind, shown.map(|(key, value)| (key.into(), value.into())));
@@ -32,7 +32,8 @@ on_one_and_two_cores! {
 
         eventually("the stranger is here", || node.metric("rollcall_connections") == 1);
 
-        // The first key shuts out those who have none: nobody does that by accident.
+        // The first key would lock out anonymous clients, so the command refuses to do that by
+        // accident.
         let refused = order(&node, &["add-key", "orders", "--publish", "orders*"]);
         let why = String::from_utf8_lossy(&refused.stderr);
         assert!(!refused.status.success() && why.contains("anonymous"), "{why}");

@@ -1,4 +1,4 @@
-//! Several data centers, with third-party clients.
+//! Multiple data centers, with third-party clients.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -6,15 +6,15 @@ use std::time::Duration;
 use rollcall_tests::{Client, ONE_OF_EACH, Options, RawClient, Registration, Rollcall, cpu, http};
 
 const SERVICE: &str = "everywhere";
-/// Published clients ask every 30 s whose lists they may show.
+/// SOFARegistry clients fetch the list of available segments (data centers) every 30 s.
 const SEGMENTS_ASKED_EVERY: Duration = Duration::from_secs(35);
 
-/// A node that is all there is of its data center.
+/// Starts a data center of one node.
 fn center(name: &str, cores: usize) -> Rollcall {
     Rollcall::with(Options::cores(cores).set("node.data_center", name))
 }
 
-/// Operators of one center name another.
+/// Adds a remote data center to this node through the admin API.
 fn name(node: &Rollcall, other: &str, servers: &[SocketAddr]) {
     let servers: Vec<_> = servers.iter().map(ToString::to_string).collect();
     let servers = servers.join(",");
@@ -42,7 +42,7 @@ fn published_clients_show_all_centers_together_and_go_on_to_do_so() {
         client.lists_until_strings("all", &["in east", "in west"]);
     }
 
-    // By then all of them know which centers they may show.
+    // After this wait, every client has fetched the available segments.
     cpu::release();
     let meanwhile = clients[0].lists_during("all", SEGMENTS_ASKED_EVERY);
     assert!(meanwhile.iter().all(|seen| seen.strings().len() == 2));

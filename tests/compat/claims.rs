@@ -3,7 +3,7 @@
 use rollcall_tests::program::{freeze, signal};
 use rollcall_tests::{Client, Published, Relay, Rollcall, eventually};
 
-/// Who subscribes now sees the one publisher of each of these services.
+/// Asserts that a new subscriber sees the one publisher of each of these services.
 fn all_listed(node: &Rollcall, services: &[String]) {
     let mut observer = node.client();
     observer.subscribe_all(services);
@@ -23,7 +23,8 @@ on_one_and_two_cores! {
             }
             all_listed(&node, &services);
 
-            // Connections queue up at a node that accepts none; the one that lives came last, and may be accepted first.
+            // Connections queue up while the node is frozen. The live one arrives last but may be
+            // accepted first.
             freeze(node.pid());
             for _ in 0..3 {
                 relay.cut_clients();

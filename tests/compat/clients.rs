@@ -1,4 +1,5 @@
-//! What the published clients do all day: register, publish again, unregister, subscribe, be told, and die.
+//! Everyday use of the SOFARegistry clients: registering, republishing, unregistering, subscribing,
+//! receiving pushes and dying.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,7 @@ fn connected(node: &Rollcall, kinds: &[Published]) -> Vec<Client> {
     kinds.iter().map(|kind| Client::of(*kind, node)).collect()
 }
 
-/// What the client at this place publishes: as many strings as its place.
+/// The strings that the client with this index publishes. Their number equals the index.
 fn strings_of(place: usize, round: usize) -> Vec<Text> {
     (0..place)
         .map(|number| Text::from(format!("client {place} string {number} round {round}")))
@@ -125,7 +126,8 @@ on_one_and_two_cores! {
             assert_eq!(client.config("early"), None, "nothing was put yet");
             node.put_config(&setting, 1, "first");
             if kind == Published::Node {
-                // It keeps the first answer for ever, so a later process asks for the value.
+                // The Node client caches the first value forever, so read the new one from another
+                // process.
                 let mut client = Client::of(kind, &node);
                 client.configure("late", setting.as_str());
                 assert_eq!(client.config("late"), Some("first".into()));

@@ -16,7 +16,7 @@ fn observer_of(node: &Rollcall, data_id: &str) -> RawClient {
     observer
 }
 
-/// The other core of a node that has more than one.
+/// The next core, or the same one on a single-core node.
 fn other_core(core: usize, cores: usize) -> usize {
     (core + 1) % cores
 }
@@ -38,7 +38,7 @@ on_one_and_two_cores! {
 
             relay.land_on(other_core(0, cores));
             relay.cut_clients();
-            // The client is back when it hears of something that happened after the cut.
+            // The client has reconnected once it receives a change made after the cut.
             let mut other = node.client();
             publish(&mut other, &Registration::new(&service, "other"), &["after the cut"]);
             client.lists_until_strings("list", &["mine", "after the cut"]);
@@ -65,7 +65,7 @@ on_one_and_two_cores! {
         slow.list();
         let address = slow.address();
 
-        // More than the buffers of both ends hold; the slow one never reads it.
+        // Push more than the socket buffers of both ends hold. The slow client never reads it.
         let mut publisher = node.client();
         let large = "x".repeat(7 << 20);
         for round in 1..=4 {

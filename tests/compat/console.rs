@@ -45,7 +45,7 @@ fn a_browser_shows_who_comes_and_goes_and_changes_something_only_with_the_secret
     browser.fill("Secret", "another-horse-battery");
     browser.click("Sign in");
     browser.see("[role=alert]", "invalid token or access key");
-    // A browser complains of such an answer, too.
+    // The browser also logs the 401 response as an error.
     assert!(browser.faults().iter().all(|fault| fault.contains("401")));
 
     browser.fill("Secret", TOKEN);

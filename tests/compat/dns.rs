@@ -9,7 +9,7 @@ use rollcall_tests::{Options, PATIENCE, RawClient, Registration, Rollcall, Text,
 
 const ECHO: &str = "com.example.Echo";
 
-/// A node that answers there.
+/// Starts a node with DNS enabled and returns it with its DNS address.
 fn serving(options: Options) -> (Rollcall, SocketAddr) {
     let at = free_port(Ipv4Addr::LOCALHOST);
     (Rollcall::with(options.set("dns.listen", at)), at)
@@ -19,7 +19,7 @@ fn publish(client: &mut RawClient, registration: &Registration, string: &str) {
     client.register_well(&registration.publish(Some(&[Text::from(string)])));
 }
 
-/// All that `dig` prints.
+/// Runs `dig` and returns its full output.
 fn dig(server: SocketAddr, words: &[&str]) -> String {
     let (host, port) = (format!("@{}", server.ip()), server.port().to_string());
     let mut dig = Command::new("dig");
@@ -29,7 +29,7 @@ fn dig(server: SocketAddr, words: &[&str]) -> String {
     String::from_utf8(output.stdout).expect("text")
 }
 
-/// What the records of the answer say, in order.
+/// The data of the answer records, sorted.
 fn told(server: SocketAddr, words: &[&str]) -> Vec<String> {
     let text = dig(server, &[words, &["+short"]].concat());
     let mut lines: Vec<_> = text.lines().map(str::to_owned).collect();
@@ -95,7 +95,7 @@ on_one_and_two_cores! {
 
         assert_eq!(told(at, &["com.example.echo.rollcall"]), ["10.0.0.1"]);
         assert_eq!(told(at, &["COM.EXAMPLE.ECHO.ROLLCALL"]), ["10.0.0.1"]);
-        // A resolver that asks for it label by label must not hear that there is nothing.
+        // A resolver that queries label by label must not get NXDOMAIN for a parent name.
         assert_eq!(status(at, &["example.Echo.rollcall"]), "NOERROR");
         assert_eq!(status(at, &["xample.Echo.rollcall"]), "NXDOMAIN");
         let hash = "$(printf %s \"$0#@#DEFAULT_INSTANCE_ID#@#DEFAULT_GROUP\" | sha256sum | cut -c -32)";
@@ -115,7 +115,7 @@ on_one_and_two_cores! {
         let cut = dig(at, &["+ignore", "many.rollcall"]);
         assert!(cut.contains(" tc ") && cut.contains("ANSWER: 0"), "{cut}");
 
-        // It comes again by itself.
+        // `dig` retries over TCP on its own.
         assert_eq!(told(at, &["many.rollcall"]).len(), 1_000);
     }
 }
@@ -165,7 +165,7 @@ fn who_asks_is_told_what_the_anonymous_may_see() {
     assert_eq!(told(at, &["shop.rollcall"]), ["10.0.0.1"]);
 }
 
-/// Of a question for `shop.rollcall`, with all that it says of itself.
+/// A complete DNS query for the A records of `shop.rollcall`.
 fn question() -> Vec<u8> {
     let head = [0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     [&head[..], b"\x04shop\x08rollcall\0", &[0, 1, 0, 1]].concat()
@@ -191,7 +191,7 @@ fn strangers_who_say_anything_keep_nobody_from_an_answer() {
             socket.send(&other).expect("room");
         }
     }
-    // Names that nobody will ever serve.
+    // Names of services that will never exist.
     for number in 0..5_000_u32 {
         let mut other = question.clone();
         let digits = format!("{number:04}");

@@ -5,10 +5,12 @@ use std::time::Duration;
 use rollcall_tests::heartbeats::Heartbeats;
 use rollcall_tests::{Client, ONE_OF_EACH, Options, Published, Registration, Rollcall, cpu};
 
-/// Longer than the idle close of 90 s, and than three rounds of the clients' periodic traffic.
+/// Longer than the default idle timeout of 90 s, and than three rounds of the clients' periodic
+/// traffic.
 const IDLE: Duration = Duration::from_secs(100);
 
-/// With the real limit and real time, because only that shows what the clients do on their own. One node is enough: silence crosses no core.
+/// Uses the real timeout in real time, because only that shows what the clients send on their own.
+/// One core count is enough, because idle detection involves no other core.
 #[test]
 fn an_idle_publisher_stays() {
     let node = Rollcall::start(2);
@@ -29,7 +31,8 @@ fn an_idle_publisher_stays() {
     cpu::release();
     let meanwhile = observer.lists_during("list", IDLE);
 
-    // After 30 s the client learns which segments there are and calls its observers again, with what they know.
+    // After 30 s the client fetches the available segments and calls its observers again with the
+    // cached lists.
     assert!(
         meanwhile
             .iter()

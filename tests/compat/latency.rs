@@ -5,7 +5,7 @@ use std::time::Duration;
 use rollcall_tests::{Client, Published, Rollcall, timing};
 
 const ROUNDS: usize = 50;
-/// The promise is a median under 5 ms on a quiet machine. This limit catches a built-in wait.
+/// The target is a median under 5 ms on an idle machine. This limit catches a built-in delay.
 const MEDIAN_MAX: Duration = Duration::from_millis(100);
 
 on_one_and_two_cores! {

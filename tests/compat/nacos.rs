@@ -48,7 +48,7 @@ on_one_and_two_cores! {
         all_see(&mut clients, &second);
         for client in &mut clients {
             assert_eq!(client.peek("sees")["DEFAULT"].len(), second.len());
-            // The older client for Python lists none.
+            // The older Python client cannot list services.
             if client.kind != Published::NacosPythonHttp {
                 assert_eq!(client.services(), ["shop"]);
             }
@@ -106,7 +106,7 @@ on_one_and_two_cores! {
             }
             node.restart();
 
-            // A client that is on its way back takes no order. It publishes by itself what it had.
+            // A reconnecting client rejects calls. It republishes its instances on its own.
             let published = format!("Publisher count: {}", all.len());
             eventually("all are back", || node.counts().contains(&published));
             let newer = format!("10.0.0.1:{port}");
@@ -118,7 +118,8 @@ on_one_and_two_cores! {
     }
 }
 
-/// The Node and older clients have no call for it, or the same one as these.
+/// The Node client and the older clients either have no API for persistent instances or use the
+/// same one as these.
 const PERSISTENT: [Published; 5] = [
     Published::Nacos("2.5.1"),
     Published::Nacos("3.2.1"),
@@ -148,7 +149,7 @@ fn what_clients_register_as_persistent_outlives_them_and_the_node_that_published
     let last = clients.pop().expect("five");
     last.kill();
     clients.drain(..3).for_each(Client::kill);
-    // Longer than anybody is awaited whose node is gone.
+    // Wait longer than the grace period for the clients of a lost node.
     nodes.remove(1).kill();
     let seen = observer.lists_during("sees", Duration::from_secs(20));
     assert!(
@@ -257,7 +258,7 @@ fn nacos_clients_of_a_cluster_share_their_lists_whichever_node_they_ask() {
     for (name, place) in names.iter().zip((0..3).cycle()) {
         clients[place].publish(name, *name, &["10.0.0.3:80".into()]);
     }
-    // The older client for Python lists none.
+    // The older Python client cannot list services.
     clients.retain(|client| client.kind != Published::NacosPythonHttp);
     for client in &mut clients {
         assert_eq!(client.services(), ["a", "b", "c", "d", "e", "shop"]);
@@ -281,7 +282,7 @@ fn whoever_speaks_no_http2_is_closed_and_others_notice_nothing() {
         stranger.write_all(garbage).expect("it reads");
         let timeout = Some(Duration::from_secs(10));
         stranger.set_read_timeout(timeout).expect("a socket");
-        // A reset is an end, too.
+        // A reset also counts as a close.
         let ended = stranger.read_to_end(&mut Vec::new());
         assert!(
             !ended.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock),

@@ -33,7 +33,7 @@ on_one_and_two_cores! {
         let names = http::get(at, "/v1/services").json();
         assert_eq!(names, serde_json::json!(["shop"]));
 
-        // Whoever knows this version is told of the next one, or that there is none.
+        // A long poll with the current version returns the next version, or 304 if there is none.
         let version = list["version"].as_str().expect("a text");
         let next = |wait| http::get(at, &format!("{SHOP}?after={version}&wait={wait}"));
         assert_eq!(next(0).status, 304);
@@ -47,14 +47,14 @@ on_one_and_two_cores! {
         assert_eq!(stream.next(), ["10.0.0.2:80?version=1"]);
         client.lists_until_strings("sees", &["10.0.0.2:80?version=1"]);
 
-        // Whoever comes back is told what it does not know yet.
+        // A resumed stream receives only the changes that it has not seen.
         let (version, known) = (stream.version.clone(), stream.values.clone());
         let mut again = Stream::from(at, SHOP, &version, known);
         assert_eq!(put(at, "10.0.0.3:80", "").status, 200);
         assert_eq!(again.next(), ["10.0.0.2:80?version=1", "10.0.0.3:80"]);
     }
 
-    /// Nacos clients have no port here, and the two kinds of answers come from different executors.
+    /// The Nacos port is off here, so the session port serves both APIs, from different executors.
     fn one_connection_asks_for_services_and_for_servers_in_turn(cores: usize) {
         let certificates = Certificates::new();
         let node = Rollcall::with(certificates.on(Options::cores(cores)));

@@ -1,4 +1,4 @@
-//! Registrations that are not taken, and what the published clients make of that.
+//! Refused registrations, and how the SOFARegistry clients react to them.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ on_one_and_two_cores! {
         }
         let asked = clients.len() as u64;
         eventually("each has asked", || node.metric(TOO_LONG) >= asked);
-        // A client that goes on asking does so twice a second.
+        // A client that retries does so twice a second.
         for client in &mut clients {
             client.lists_during("watch", Duration::from_millis(500));
         }

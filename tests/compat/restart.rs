@@ -6,7 +6,8 @@ fn value_of(place: usize) -> Text {
     Text::from(format!("client {place}"))
 }
 
-/// Every client publishes and subscribes; `end` ends the server; after it is back, all see all, and nobody ever saw fewer.
+/// Every client publishes and subscribes, then `end` stops the server. After the restart, every
+/// client sees all publishers, and no list was ever shorter.
 fn survives(cores: usize, end: impl Fn(&mut Rollcall)) {
     let mut node = Rollcall::start(cores);
     let mut clients: Vec<_> = EVERY_CLIENT
@@ -24,7 +25,7 @@ fn survives(cores: usize, end: impl Fn(&mut Rollcall)) {
 
     end(&mut node);
     node.restart();
-    // A change that each client makes after it is back reaches each of them.
+    // After reconnecting, each client makes a change that must reach all clients.
     let changed: Vec<_> = values
         .iter()
         .map(|value| Text::from(format!("{value} changed")))

@@ -8,7 +8,7 @@ use rollcall_tests::program::binary;
 use rollcall_tests::text::Text;
 use rollcall_tests::{RawClient, Registration, Rollcall};
 
-/// With all that a name of a service may have.
+/// A service name with all the usual special characters.
 const ECHO: &str = "com.example.Echo:1.0@DEFAULT";
 
 fn publish(client: &mut RawClient, service: &str, version: i64, value: &str) {
@@ -16,7 +16,7 @@ fn publish(client: &mut RawClient, service: &str, version: i64, value: &str) {
     client.register_well(&registration.publish(Some(&[Text::from(value)])));
 }
 
-/// A path on which `rollcall` is found.
+/// A `PATH` that includes the directory of `rollcall`.
 fn path() -> OsString {
     let folder = binary().parent().expect("it is in one").to_owned();
     let usual = std::env::var_os("PATH").unwrap_or_default();
@@ -24,7 +24,7 @@ fn path() -> OsString {
     std::env::join_paths(folders).expect("as it was")
 }
 
-/// What bash shows on a terminal of its own when somebody types this.
+/// Types this text into bash on a pseudo-terminal and returns the output.
 fn bash(typed: &str) -> String {
     let mut shell = Command::new("script");
     shell.args([
@@ -54,7 +54,7 @@ fn bash_completes_names_that_the_node_knows() {
     publish(&mut client, "com.example.Orders", 1, "10.0.0.8:12200");
     let at = node.addresses.session;
 
-    // What is completed is carried out.
+    // The completed command is executed, so its output shows the completion.
     let list = bash(&format!(
         "rollcall subscr\t --once --http {at} com.ex\tEcho:\t"
     ));

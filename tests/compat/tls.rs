@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use rollcall_tests::{Certificates, Client, Options, Published, Rollcall, Tunnel};
 
-/// Those that speak TLS by themselves, when they are told to.
+/// The clients with native TLS support.
 const OF_NACOS: [Published; 5] = [
     Published::Nacos("2.2.4"),
     Published::Nacos("2.5.1"),
@@ -64,7 +64,7 @@ on_one_and_two_cores! {
         assert!(!matches!(plain.read(&mut [0; 1]), Ok(1..)));
         assert_eq!(node.metric("rollcall_connections_refused_total{reason=\"without_tls\"}"), 1);
 
-        // One that trusts the node and shows nothing of itself.
+        // This client trusts the node but presents no certificate.
         let mut curl = std::process::Command::new("curl");
         curl.args(["--silent", "--show-error", "--cacert"]).arg(certificates.file("nodes-ca.pem"));
         let asked = curl.arg(format!("https://{}/livez", node.addresses.session)).output();
@@ -73,7 +73,7 @@ on_one_and_two_cores! {
     }
 }
 
-/// The client for Rust knows nodes by their authority, and has nothing to show.
+/// The Rust client can verify the node's certificate but cannot present one.
 #[test]
 fn where_clients_need_no_certificate_the_one_for_rust_speaks_tls_too() {
     let certificates = Certificates::new();

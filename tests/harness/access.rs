@@ -12,14 +12,14 @@ pub fn order(node: &Rollcall, words: &[&str]) -> Output {
     command.output().expect("the program runs")
 }
 
-/// What the program prints when it does as it is told.
+/// Runs `rollcall access`, asserts that it succeeds and returns its output.
 pub fn done(node: &Rollcall, words: &[&str]) -> String {
     let output = order(node, words);
     assert!(output.status.success(), "{words:?}: {output:?}");
     String::from_utf8(output.stdout).expect("text")
 }
 
-/// Makes a key; gives its secret.
+/// Creates an access key and returns its secret.
 pub fn key(node: &Rollcall, name: &str, rights: &[&str]) -> String {
     let said = done(node, &[&["add-key", name], rights].concat());
     let secret = said.split_whitespace().last();

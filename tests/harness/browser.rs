@@ -1,4 +1,4 @@
-//! A browser at work in a process of its own, told what to do by a test.
+//! Drives a browser in a child process, for tests of the console.
 
 use std::io::{BufRead, BufReader, Lines, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Stdio};
@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 
 use crate::drivers;
 
-/// A browser with one page; ends with the test.
+/// A browser with one page. It exits when dropped.
 #[derive(Debug)]
 pub struct Browser {
     process: Child,
@@ -16,7 +16,7 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Starts it.
+    /// Starts the browser.
     pub fn start() -> Self {
         crate::cpu::claim();
         let mut command = drivers::browser();
@@ -31,40 +31,41 @@ impl Browser {
         }
     }
 
-    /// Goes to an address.
+    /// Opens a URL.
     pub fn open(&mut self, url: &str) {
         self.obey(json!({ "do": "open", "url": url }));
     }
 
-    /// Writes into the field with this label.
+    /// Types `value` into the field with this label.
     pub fn fill(&mut self, label: &str, value: &str) {
         self.obey(json!({ "do": "fill", "text": label, "value": value }));
     }
 
-    /// Clicks the first link or button that says this.
+    /// Clicks the first link or button with this text.
     pub fn click(&mut self, text: &str) {
         self.obey(json!({ "do": "click", "text": text }));
     }
 
-    /// Waits until something of this kind is there that says this.
+    /// Waits for an element that matches `selector` and has this text.
     pub fn see(&mut self, selector: &str, text: &str) {
         self.obey(json!({ "do": "see", "selector": selector, "text": text }));
     }
 
-    /// How many of this kind say this at this moment.
+    /// Counts the elements that match `selector` and have this text, without waiting.
     pub fn count(&mut self, selector: &str, text: &str) -> u64 {
         let told = self.obey(json!({ "do": "count", "selector": selector, "text": text }));
         told[0]["answered"].as_u64().expect("a number")
     }
 
-    /// What it complained of since this was asked last: errors, what a policy forbade, whoever else was asked.
+    /// Returns the errors, policy violations and requests to other origins since the last call.
     pub fn faults(&mut self) -> Vec<String> {
         let told = self.obey(json!({ "do": "faults" }));
         let faults = told.iter().map(|event| event["message"].as_str());
         faults.map(|it| it.expect("a text").to_owned()).collect()
     }
 
-    /// What it told until the command was done. It gives up by itself on what does not come.
+    /// Sends a command and returns the events up to its completion. The driver enforces the
+    /// timeout.
     fn obey(&mut self, command: Json) -> Vec<Json> {
         let commands = self.commands.as_mut().expect("open until the end");
         writeln!(commands, "{command}").expect("the driver reads its commands");
@@ -84,7 +85,7 @@ impl Browser {
 
 impl Drop for Browser {
     fn drop(&mut self) {
-        // It ends the browser when its commands do.
+        // The driver closes the browser when its standard input closes.
         drop(self.commands.take());
         let _ = self.process.wait();
     }

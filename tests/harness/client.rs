@@ -1,4 +1,4 @@
-//! A published client at work in a process of its own, told what to do by a test.
+//! Runs a third-party client library in a child process and sends it commands.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{BufRead, BufReader, Write};
@@ -15,7 +15,7 @@ use crate::messages::{Zones, sorted_strings};
 use crate::program::{Rollcall, freeze, signal};
 use crate::text::Text;
 
-/// One line of a driver.
+/// One line of a driver's JSON output.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Event {
@@ -33,23 +33,23 @@ struct Event {
     answered: u64,
 }
 
-/// What became of the calls of a service.
+/// The results of the calls to a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Calls {
-    /// How many were answered.
+    /// The number of successful calls.
     pub answered: u64,
-    /// Why each other one failed.
+    /// The error message of each failed call.
     pub failures: Vec<String>,
 }
 
-/// A list that an observer was called with.
+/// A list that the client passed to a subscriber's observer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seen {
-    /// When, in nanoseconds of the clock all processes share.
+    /// The time of the callback, in nanoseconds on the clock that all processes share.
     pub at: u64,
-    /// The client's own zone as the server sees it.
+    /// The client's zone, as reported by the server.
     pub local_zone: Option<String>,
-    /// The strings.
+    /// The published strings by zone.
     pub zones: Zones,
 }
 
@@ -60,17 +60,17 @@ impl Seen {
     }
 }
 
-/// A client process; ends with the test.
+/// A client process. It is killed when dropped.
 #[derive(Debug)]
 pub struct Client {
-    /// Which client it is.
+    /// The client library that the process runs.
     pub kind: Published,
     process: Child,
     commands: Option<ChildStdin>,
     events: Receiver<Event>,
     unread: VecDeque<Event>,
     next_id: u64,
-    /// How often each publisher published, which is the version of its registration.
+    /// The number of publishes by each publisher, which is the version of its registration.
     publications: BTreeMap<String, i64>,
 }
 
@@ -80,7 +80,7 @@ impl Client {
         Self::told(kind, [])
     }
 
-    /// The same with variables of its process.
+    /// Starts a driver with extra environment variables.
     pub fn told(kind: Published, variables: impl IntoIterator<Item = (String, String)>) -> Self {
         crate::cpu::claim();
         let mut command = kind.command();
@@ -123,7 +123,7 @@ impl Client {
         client
     }
 
-    /// Tells the client where to ask for servers.
+    /// Points the client at a server discovery endpoint.
     pub fn connect(&mut self, endpoint: SocketAddr, zone: &str, instance: Option<&str>) {
         let (host, port) = (
             Text::from(endpoint.ip().to_string()).json(),
@@ -139,7 +139,7 @@ impl Client {
         );
     }
 
-    /// Registers a publisher under a name; tells when, in nanoseconds.
+    /// Registers a publisher under a name. Returns the time, in nanoseconds.
     pub fn publish(&mut self, name: &str, data_id: impl Into<Text>, strings: &[Text]) -> u64 {
         let data_id = data_id.into().json();
         self.publications.insert(name.to_owned(), 1);
@@ -150,7 +150,7 @@ impl Client {
         )
     }
 
-    /// Publishes other strings; tells when, in nanoseconds.
+    /// Replaces a publisher's strings. Returns the time, in nanoseconds.
     pub fn republish(&mut self, name: &str, strings: &[Text]) -> u64 {
         *self.publications.entry(name.to_owned()).or_default() += 1;
         self.order(
@@ -176,12 +176,12 @@ impl Client {
         self.order("configure", name, &format!(r#","dataId":{data_id}"#));
     }
 
-    /// Ends a registration.
+    /// Removes a registration.
     pub fn unregister(&mut self, name: &str) {
         self.order("unregister", name, "");
     }
 
-    /// Waits until the server acknowledged the newest version of a publisher's registration.
+    /// Waits until the server has acknowledged the latest version of a publisher's registration.
     pub fn acknowledged(&mut self, name: &str, data_id: &str) {
         if self.kind == Published::Node {
             let version = self.publications[name];
@@ -196,7 +196,7 @@ impl Client {
         }
     }
 
-    /// The list that the client holds for a subscriber.
+    /// Returns the list that the client has cached for a subscriber.
     pub fn peek(&mut self, name: &str) -> Zones {
         self.order("peek", name, "");
         let event = self.expect(&format!("what {name} holds"), |event| {
@@ -215,20 +215,20 @@ impl Client {
             .unwrap_or_default()
     }
 
-    /// The next list a subscriber's observer is called with.
+    /// Waits for the next list that a subscriber's observer receives.
     pub fn list(&mut self, name: &str) -> Seen {
         seen(self.expect(&format!("a list for {name}"), |event| {
             event.event == "data" && event.name == name
         }))
     }
 
-    /// The next list that any subscriber's observer is called with, and the subscriber's name.
+    /// Waits for the next list of any subscriber. Returns the subscriber's name and the list.
     pub fn any_list(&mut self) -> (String, Seen) {
         let event = self.expect("a list", |event| event.event == "data");
         (event.name.clone(), seen(event))
     }
 
-    /// Reads a subscriber's lists until one fits; gives all, that one last.
+    /// Reads a subscriber's lists until one matches. Returns all of them, with the match last.
     pub fn lists_until(&mut self, name: &str, fits: impl Fn(&Seen) -> bool) -> Vec<Seen> {
         let mut lists = vec![self.list(name)];
         while !fits(lists.last().expect("there is one")) {
@@ -237,7 +237,8 @@ impl Client {
         lists
     }
 
-    /// Reads a subscriber's lists until one has exactly these strings, in whatever order; gives all, that one last.
+    /// Reads a subscriber's lists until one has exactly these strings, in any order. Returns all of
+    /// them, with the match last.
     pub fn lists_until_strings<T: Clone + Into<Text>>(
         &mut self,
         name: &str,
@@ -248,7 +249,7 @@ impl Client {
         self.lists_until(name, |seen| seen.strings() == wanted)
     }
 
-    /// The next value a configurator's observer is called with.
+    /// Waits for the next value that a configurator's observer receives.
     pub fn config(&mut self, name: &str) -> Option<Text> {
         self.expect(&format!("a value for {name}"), |event| {
             event.event == "config" && event.name == name
@@ -256,13 +257,13 @@ impl Client {
         .value
     }
 
-    /// Reads a configurator's values until this one comes.
+    /// Reads a configurator's values until this one arrives.
     pub fn config_until(&mut self, name: &str, value: Option<&str>) {
         let wanted = value.map(Text::from);
         while self.config(name) != wanted {}
     }
 
-    /// Every list a subscriber's observer is called with during a time.
+    /// Collects the lists that a subscriber's observer receives during `time`.
     pub fn lists_during(&mut self, name: &str, time: Duration) -> Vec<Seen> {
         let deadline = Instant::now() + time;
         loop {
@@ -287,7 +288,7 @@ impl Client {
         });
     }
 
-    /// What became of a subscriber's calls since this was asked last.
+    /// Returns the results of a subscriber's calls since they were last requested.
     pub fn calls(&mut self, name: &str) -> Calls {
         self.order("calls", name, "");
         let told = self.expect(&format!("the calls of {name}"), |event| {
@@ -300,23 +301,23 @@ impl Client {
         }
     }
 
-    /// Ends the process with no chance to say anything.
+    /// Kills the process, so that it cannot unregister.
     pub fn kill(mut self) {
         self.process.kill().expect("a process of ours");
         self.process.wait().expect("a process of ours");
     }
 
-    /// Stops the process where it is; its connection stays open and silent.
+    /// Suspends the process. Its connection stays open but silent.
     pub fn freeze(&self) {
         freeze(self.process.id());
     }
 
-    /// Lets a frozen process go on.
+    /// Resumes a frozen process.
     pub fn thaw(&self) {
         signal(self.process.id(), "CONT");
     }
 
-    /// Gives a command about something that has a name.
+    /// Sends a command about the registration with this name.
     fn order(&mut self, what: &str, name: &str, rest: &str) -> u64 {
         let name = Text::from(name).json();
         self.done(what, &format!(r#""name":{name}{rest}"#))
@@ -335,7 +336,7 @@ impl Client {
         answer.at
     }
 
-    /// Takes what came of one kind under a name and was not read.
+    /// Removes and returns the unread events of this kind and name.
     fn all_unread(&mut self, kind: &str, name: &str) -> VecDeque<Event> {
         let (wanted, others) = self
             .unread
@@ -368,7 +369,7 @@ impl Client {
 
 impl Drop for Client {
     fn drop(&mut self) {
-        // A frozen process dies of this signal too.
+        // SIGKILL also kills a frozen process.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

@@ -1,4 +1,5 @@
-//! Three real processes that are to be one cluster: each has an address of its own in 127.0.0.0/8 for its links, or a host.
+//! A cluster of three real processes. Each has its own address in 127.0.0.0/8 for peer links, or
+//! its own network namespace.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt;
@@ -9,18 +10,18 @@ use tempfile::TempDir;
 use crate::network::{Host, Network};
 use crate::program::{Options, Rollcall, free_port};
 
-/// The port for links of a node that has a host of its own.
+/// The peer port of a node that has its own host.
 const LINKS: u16 = 9614;
-/// Few slots settle in seconds, also in an unoptimized build.
+/// A small slot table settles in seconds, even in an unoptimized build.
 const FEW_SLOTS: u16 = 64;
 const SECRET: &str = "correct-horse-battery-staple";
 
-/// Where three nodes speak to each other, and the secret that they share.
+/// The peer addresses, shared secret and settings of a three-node cluster.
 #[derive(Debug)]
 pub struct Cluster {
-    /// The list of its meta nodes.
+    /// The peer addresses of the meta nodes.
     pub links: Vec<SocketAddr>,
-    /// Where those run, if not all on this host.
+    /// The hosts of the meta nodes. Empty if they all run on the local host.
     hosts: Vec<Host>,
     settings: Vec<(&'static str, String)>,
     slots: u16,
@@ -34,13 +35,13 @@ impl Default for Cluster {
 }
 
 impl Cluster {
-    /// One that nobody has begun yet.
+    /// Prepares a cluster on loopback addresses without starting any node.
     pub fn new() -> Self {
         let links = (2..5).map(|last| free_port(Ipv4Addr::new(127, 0, 0, last)));
         Self::at(links.collect(), Vec::new())
     }
 
-    /// One whose nodes have a host each.
+    /// Prepares a cluster in which each node has its own host.
     pub fn on(network: &Network) -> Self {
         let hosts = network.hosts.iter();
         let links = hosts.map(|host| SocketAddr::from((host.ip, LINKS)));
@@ -60,7 +61,7 @@ impl Cluster {
         cluster
     }
 
-    /// A file with a secret.
+    /// Writes a secret to a private file and returns the path.
     pub fn secret(&self, text: &str) -> PathBuf {
         let file = self.folder.path().join(text);
         std::fs::write(&file, text).expect("a folder of ours");
@@ -69,21 +70,21 @@ impl Cluster {
         file
     }
 
-    /// Sets a key of all nodes.
+    /// Sets a configuration key on all nodes.
     #[must_use]
     pub fn set(mut self, key: &'static str, value: impl ToString) -> Self {
         self.settings.push((key, value.to_string()));
         self
     }
 
-    /// The same with as many slots as in production. A cluster whose nodes have several cores needs this.
+    /// Uses the production slot count. Required if the nodes have several cores.
     #[must_use]
     pub fn full_size(mut self) -> Self {
         self.slots = rollcall_core::limits::SLOTS;
         self
     }
 
-    /// Node `index` of the list.
+    /// The options of meta node `index`.
     pub fn options(&self, index: usize) -> Options {
         let list: Vec<_> = self.links.iter().map(ToString::to_string).collect();
         let options = match self.hosts.get(index) {
@@ -104,7 +105,7 @@ impl Cluster {
             .set("node.name", format!("n{index}"))
     }
 
-    /// One that is not in the list.
+    /// The options of a session and data node that is not in the meta list.
     pub fn guest(&self, name: &str) -> Options {
         self.options(0)
             .set("node.roles", "session,data")
@@ -112,29 +113,30 @@ impl Cluster {
             .set("cluster.listen", free_port(Ipv4Addr::new(127, 0, 0, 5)))
     }
 
-    /// Where that one keeps its data.
+    /// The data directory of node `index`.
     pub fn data_dir(&self, index: usize) -> PathBuf {
         self.folder.path().join(format!("data-{index}"))
     }
 
-    /// Starts that one.
+    /// Starts node `index`.
     pub fn start(&self, index: usize) -> Rollcall {
         let data_dir = self.data_dir(index);
         Rollcall::on(self.options(index), &data_dir)
     }
 
-    /// All three at once.
+    /// Starts all three nodes concurrently.
     pub fn start_all(&self) -> Vec<Rollcall> {
         at_once((0..3).map(|index| move || self.start(index)))
     }
 
-    /// All three at once, each with its Nacos ports.
+    /// Starts all three nodes concurrently, with their Nacos ports enabled.
     pub fn start_all_with_nacos(&self) -> Vec<Rollcall> {
         let start = |index| Rollcall::on(self.options(index).with_nacos(), &self.data_dir(index));
         at_once((0..3).map(|index| move || start(index)))
     }
 
-    /// So many nodes of each role, which have no other: meta, data and session.
+    /// Starts single-role nodes: three meta nodes, then `data` data nodes and `sessions` session
+    /// nodes.
     pub fn start_apart(&self, data: usize, sessions: usize) -> Vec<Rollcall> {
         let metas = (0..3).map(|index| self.options(index).set("node.roles", "meta"));
         let guests = [("data", data), ("session", sessions)];

@@ -1,4 +1,5 @@
-//! The image for containers as its Dockerfile makes it, of what this test has built, and run with the flags that its page names.
+//! Builds the container image from its Dockerfile with the binary under test, and runs it with the
+//! documented flags.
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -13,23 +14,24 @@ use crate::program::binary;
 use crate::{PATIENCE, eventually};
 
 const PROJECT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
-/// Its page says what each buys. The engine's own limits are more than every host lets it give.
+/// The container documentation explains each flag. The ulimits are explicit because some hosts
+/// cannot grant the engine's defaults.
 const FLAGS: &str = "--network none --cap-drop ALL --read-only --read-only-tmpfs=false --security-opt no-new-privileges \
     --ulimit nofile=16384:16384 --ulimit nproc=4096:4096 --volume data:/var/lib/rollcall --env ROLLCALL__ACCESS__OPEN=bolt,nacos";
 const CLIENTS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 9600);
 
-/// One image, with a volume for its containers, and an engine that knows nothing else.
+/// An image and a volume for its containers, in a private Podman store.
 #[derive(Debug)]
 pub struct Image(TempDir);
 
 impl Image {
     /// Builds the image.
     pub fn built() -> Self {
-        // `runc` takes control groups of any version.
+        // `runc` supports every cgroup version.
         require("the container image", &["podman", "runc"]);
         require_root("the container image");
         let image = Self(tempfile::tempdir().expect("a temporary folder"));
-        // What the stage before makes of a build of its own.
+        // Stand in for the output of the Dockerfile's build stage.
         let made = image.0.path().join("made");
         let files = Path::new(PROJECT).join("tuning/container/files");
         run(Command::new(files).args([binary(), made.as_path()]));
@@ -41,14 +43,15 @@ impl Image {
         image
     }
 
-    /// A container with the seccomp profile that allows io_uring. The thread is in its network until it ends.
+    /// Starts a container with the seccomp profile that allows io_uring. The calling thread joins
+    /// its network namespace until it is dropped.
     pub fn run(&self) -> Container<'_> {
         self.run_with(&format!(
             "--security-opt seccomp={PROJECT}/tuning/container/seccomp.json"
         ))
     }
 
-    /// The same with the engine's default profile, which refuses io_uring.
+    /// Like [`Self::run`], with the engine's default profile, which refuses io_uring.
     pub fn run_with_default_profile(&self) -> Container<'_> {
         self.run_with("")
     }
@@ -94,24 +97,24 @@ impl Image {
 impl Drop for Image {
     fn drop(&mut self) {
         let _ = self.ask("rm --all --force");
-        // Where a file system lies over others, its folder stays mounted.
+        // The overlay storage driver leaves its directory mounted.
         let store = self.0.path().join("store/overlay");
         let _ = Command::new("umount").arg(store).output();
     }
 }
 
-/// One container, which ends with the test.
+/// A running container. It is removed when dropped.
 #[derive(Debug)]
 pub struct Container<'a> {
     image: &'a Image,
-    /// The program, as the test's host knows it.
+    /// The server's process ID on the host.
     process: String,
-    /// Where the thread was before.
+    /// The thread's original network namespace.
     home: File,
 }
 
 impl Container<'_> {
-    /// What the kernel says of the program: a line of its status.
+    /// Returns a field of the server's `/proc/<pid>/status`.
     pub fn status(&self, name: &str) -> String {
         let status = fs::read_to_string(format!("/proc/{}/status", self.process));
         let status = status.expect("it runs");
@@ -120,7 +123,7 @@ impl Container<'_> {
         line.expect("every process has that").1.to_owned()
     }
 
-    /// Whether anything can be written to beside its volume.
+    /// Whether the root file system is mounted read-only.
     pub fn is_read_only(&self) -> bool {
         let mounts = fs::read_to_string(format!("/proc/{}/mounts", self.process));
         let mounts = mounts.expect("it runs");
@@ -130,7 +133,7 @@ impl Container<'_> {
         root.is_some_and(|line| line.contains(" ro,"))
     }
 
-    /// Ends it as engines do, and tells its exit code.
+    /// Stops the container through the engine and returns its exit code.
     pub fn stop(self) -> String {
         let patience = PATIENCE.as_secs();
         self.image

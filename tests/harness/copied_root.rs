@@ -1,16 +1,17 @@
-//! All files of this host as they are, to be changed by a test: what it changes lies in memory, and is gone with it.
+//! A writable overlay of the host's root file system. Changes stay in memory and are discarded
+//! after the test.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tempfile::TempDir;
 
-/// One such copy. Other file systems that are mounted here are empty there.
+/// A mounted overlay. The host's other mounts appear as empty directories in it.
 #[derive(Debug)]
 pub(crate) struct CopiedRoot(TempDir);
 
 impl CopiedRoot {
-    /// A new one; an error says why this host cannot have it.
+    /// Mounts an overlay, or returns the reason why this host cannot.
     pub(crate) fn new() -> Result<Self, String> {
         let copy = Self(tempfile::tempdir().map_err(|error| error.to_string())?);
         let [memory, changed, work, root] = ["", "changed", "work", "root"].map(|it| copy.at(it));
@@ -33,7 +34,7 @@ impl CopiedRoot {
 
 impl Drop for CopiedRoot {
     fn drop(&mut self) {
-        // Whatever was mounted before this host said no.
+        // Either mount may be missing if the setup failed partway.
         let _ = tell("umount", &[&self.at("root")]);
         let _ = tell("umount", &[&self.at("")]);
     }

@@ -12,7 +12,7 @@ static CLAIMED: Mutex<usize> = Mutex::new(0);
 static RELEASED: Condvar = Condvar::new();
 
 thread_local! {
-    /// Each test has a thread of its own, so its claim ends with it.
+    /// Each test has its own thread, so the claim is released when the test ends.
     static CLAIM: RefCell<Option<Claim>> = const { RefCell::new(None) };
 }
 

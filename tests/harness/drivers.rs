@@ -1,7 +1,7 @@
-//! Builds the programs that drive the published clients, once, from their locks.
+//! Builds the drivers of the third-party clients, once, from their lock files.
 //!
-//! Test processes share what was built: a file lock keeps them apart, and a stamp says from which sources it came. A missing
-//! toolchain fails the test that needs it.
+//! Test processes share the build output. A file lock serializes the builds, and a stamp records
+//! the hash of the sources. A missing toolchain fails the test that needs it.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -10,38 +10,40 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
-/// A published client, as its package registry names it.
+/// A third-party client library, as published in its package registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Published {
     /// `com.alipay.sofa:registry-client-all` of this version.
     Java(&'static str),
-    /// `com.alipay.sofa:sofa-rpc-all`, which calls services by what a registry client tells it.
+    /// `com.alipay.sofa:sofa-rpc-all`, which calls services that it discovers through a
+    /// SOFARegistry client.
     Rpc,
-    /// `org.apache.dubbo:dubbo`, which calls services by what a Nacos client tells it.
+    /// `org.apache.dubbo:dubbo`, which calls services that it discovers through a Nacos client.
     Dubbo,
-    /// `com.alibaba.cloud:spring-cloud-starter-alibaba-nacos-discovery`, by which Spring calls services.
+    /// `com.alibaba.cloud:spring-cloud-starter-alibaba-nacos-discovery`, Spring's service
+    /// discovery.
     Spring,
     /// `com.alibaba.nacos:nacos-client` of this version.
     Nacos(&'static str),
-    /// The newest Java client of Nacos, told that gRPC is spoken where HTTP is.
+    /// The latest Nacos Java client, configured to use gRPC on the HTTP port.
     NacosOnePort,
     /// `nacos`, for Node.
     NacosNode,
-    /// `nacos-sdk-python` 3.2.0, which holds a connection.
+    /// `nacos-sdk-python` 3.2.0, which uses gRPC.
     NacosPython,
-    /// `nacos-sdk-python` 2.0.11, which speaks HTTP and asks again and again.
+    /// `nacos-sdk-python` 2.0.11, which polls over HTTP.
     NacosPythonHttp,
     /// `nacos-sdk-go`.
     NacosGo,
     /// `nacos-sdk`, for Rust.
     NacosRust,
-    /// The same, built to speak TLS.
+    /// `nacos-sdk` for Rust, built with TLS support.
     NacosRustTls,
     /// `sofa-registry-node`.
     Node,
 }
 
-/// Every registry client that must work.
+/// All supported SOFARegistry clients.
 pub const EVERY_CLIENT: [Published; 5] = [
     Published::Java("5.4.2"),
     Published::Java("5.4.3"),
@@ -64,7 +66,7 @@ const JAVA_MODULES: [&str; 11] = [
     "nacos-3.2.1",
 ];
 
-/// Every Nacos client that must work: those that hold a connection, then those that speak HTTP.
+/// All supported Nacos clients: first those that use gRPC, then those that use HTTP.
 pub const EVERY_NACOS_CLIENT: [Published; 9] = [
     Published::Nacos("2.2.4"),
     Published::Nacos("2.5.1"),
@@ -77,7 +79,8 @@ pub const EVERY_NACOS_CLIENT: [Published; 9] = [
     Published::NacosPythonHttp,
 ];
 
-/// The oldest and the newest Java client and the Node client, where all five would tell no more.
+/// The oldest and newest Java clients and the Node client, for tests that gain nothing from running
+/// all five.
 pub const ONE_OF_EACH: [Published; 3] = [
     Published::Java("5.4.2"),
     Published::Java("6.5.6"),
@@ -85,7 +88,7 @@ pub const ONE_OF_EACH: [Published; 3] = [
 ];
 
 impl Published {
-    /// Whether it is a client of Nacos.
+    /// Whether this is a Nacos client.
     pub fn is_of_nacos(self) -> bool {
         matches!(
             self,
@@ -113,7 +116,7 @@ impl Published {
             Self::NacosPython => python("grpc_driver.py"),
             Self::NacosPythonHttp => {
                 let mut command = python("http_driver.py");
-                // A version of its own, before the other.
+                // Put the older SDK ahead of the one in the virtual environment.
                 command.env("PYTHONPATH", PYTHON_HTTP);
                 command
             }
@@ -136,7 +139,8 @@ fn java(module: &str, program: &str) -> Command {
     });
     let target = clients().join(format!("java/{module}/target"));
     let mut command = Command::new("java");
-    // Many drivers share few cores: little heap, one collector thread, the quick compiler.
+    // Many drivers share a few cores, so use a small heap, the serial collector and only the C1
+    // compiler.
     command.args([
         "-XX:+UseSerialGC",
         "-XX:TieredStopAtLevel=1",
@@ -156,7 +160,7 @@ fn build_java(folder: &Path) {
     for module in JAVA_MODULES {
         let module = folder.join(module);
         let jars = module.join("target/lib");
-        // Maven has no lock file: what it fetched is compared with what was fetched when the tests were written.
+        // Maven has no lock file, so compare the downloaded jars with the recorded checksums.
         let lock = ["--check", "--quiet", "--strict", "../../libs.sha256"];
         run(Command::new("sha256sum").args(lock).current_dir(&jars));
         let locked = fs::read_to_string(module.join("libs.sha256"))
@@ -192,25 +196,25 @@ fn node(program: &str) -> Command {
     command
 }
 
-/// The command that runs the driver of a browser.
+/// The command that runs the browser driver.
 pub(crate) fn browser() -> Command {
     require("the browser", &["chromium"]);
     node("browser.js")
 }
 
-/// Where the older of the two Python clients is, apart from the rest.
+/// The separate install directory of the older Python client.
 const PYTHON_HTTP: &str = "target/nacos-2.0.11";
-/// The same for what looks for faults in TLS.
+/// The separate install directory of the TLS scanner.
 const SCANNER: &str = "target/sslyze";
 
-/// The command that scans servers which speak TLS.
+/// The command that runs the TLS scanner.
 pub(crate) fn scanner() -> Command {
     let mut command = python("-m");
     command.arg("sslyze").env("PYTHONPATH", SCANNER);
     command
 }
 
-/// Runs a program in the folder of those for Python.
+/// The command that runs a program in the Python drivers' directory and virtual environment.
 fn python(program: &str) -> Command {
     static BUILT: OnceLock<()> = OnceLock::new();
     let folder = clients().join("python");
@@ -239,10 +243,10 @@ fn build_python(folder: &Path) {
     }
 }
 
-/// A driver that is a program.
+/// A driver that is compiled to a native executable.
 struct Program {
     what: &'static str,
-    /// The first of them builds it.
+    /// The required tools. The first one runs the build.
     tools: &'static [&'static str],
     folder: &'static str,
     sources: [&'static str; 3],
@@ -327,7 +331,7 @@ fn answers(tool: &str) -> bool {
     let question: &[&str] = match tool {
         "go" => &["version"],
         "stunnel" => &["-version"],
-        // It is there for this.
+        // `pkg-config` is needed only to find OpenSSL.
         "pkg-config" => &["--exists", "openssl"],
         _ => &["--version"],
     };
@@ -340,11 +344,11 @@ fn answers(tool: &str) -> bool {
     asked.is_ok_and(|status| status.success())
 }
 
-/// Runs `make` unless all outputs were made from the same sources.
+/// Runs `make` unless all outputs exist and were built from the current sources.
 fn build(folder: &Path, outputs: &[String], sources: &[String], make: impl FnOnce(&Path)) {
     let lock = File::create(folder.join(".lock")).expect("the folder of a driver is writable");
     lock.lock().expect("a file can be locked");
-    // A folder may be built in more than one way.
+    // One directory can have several builds, so the stamp is named after the output.
     let stamp_file = folder.join(format!("{}.built", outputs[0]));
     let stamp = stamp(folder, sources);
     let same = fs::read_to_string(&stamp_file).is_ok_and(|made| made == stamp);

@@ -20,9 +20,9 @@ pub fn values(providers: &Json) -> Vec<&str> {
 #[derive(Debug)]
 pub struct Stream {
     socket: BufReader<TcpStream>,
-    /// Who is there by what it was told.
+    /// The provider values after applying all events received so far.
     pub values: Vec<String>,
-    /// The last that came.
+    /// The version of the last event.
     pub version: String,
 }
 
@@ -32,7 +32,7 @@ impl Stream {
         Self::from(node, path, "", Vec::new())
     }
 
-    /// One that comes back, and knows who was there in this version.
+    /// Resumes a stream from `version`, at which the providers were `values`.
     pub fn from(node: SocketAddr, path: &str, version: &str, values: Vec<String>) -> Self {
         let mut socket = TcpStream::connect(node).expect("it listens");
         socket.set_read_timeout(Some(PATIENCE)).expect("a socket");
@@ -47,7 +47,7 @@ impl Stream {
         }
     }
 
-    /// Who is there after the next event; whoever is served sees each.
+    /// Waits for the next event, applies it and returns the provider values.
     #[expect(
         clippy::should_implement_trait,
         reason = "the result borrows from the stream"

@@ -1,61 +1,62 @@
-//! SOFABolt frames, spelled a second time for raw clients.
+//! An independent implementation of SOFABolt frames, for raw clients.
 //!
-//! Both versions of the protocol, with the checksum where it is on. Like [`crate::hessian`], it shares nothing with the server.
+//! It covers both protocol versions and the optional checksum. Like [`crate::hessian`], it shares
+//! no code with the server.
 
 use std::fmt;
 
-/// How a frame is laid out.
+/// The wire layout of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layout {
-    /// Version 1, which all published clients speak.
+    /// Protocol version 1, which all third-party clients use.
     V1,
-    /// Version 2 of the frame, version 1 of its contents: never a checksum.
+    /// Protocol version 2 with sub-version 1, which never has a checksum.
     V2,
     /// Version 2 with the checksum switched on.
     V2Crc,
 }
 
-/// What a frame is.
+/// The type of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// A request that wants an answer.
+    /// A request that expects a response.
     Request,
-    /// A request that wants none.
+    /// A request that expects no response.
     OneWay,
-    /// An answer with its status.
+    /// A response with its status code.
     Response(u16),
 }
 
-/// Command: heartbeat and its answer.
+/// The command code of a heartbeat and its response.
 pub const HEARTBEAT: u16 = 0;
-/// Command: a request.
+/// The command code of a request.
 pub const REQUEST: u16 = 1;
-/// Command: an answer.
+/// The command code of a response.
 pub const RESPONSE: u16 = 2;
 
-/// One frame.
+/// A Bolt frame.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Frame {
-    /// How it is laid out.
+    /// The wire layout.
     pub layout: Layout,
-    /// What it is.
+    /// The frame type.
     pub kind: Kind,
-    /// The command.
+    /// The command code.
     pub command: u16,
-    /// The id that joins request and answer.
+    /// The ID that matches a response to its request.
     pub id: u32,
     /// The codec of the content; 1 is Hessian.
     pub codec: u8,
-    /// How long the sender of a request waits, in milliseconds.
+    /// The sender's request timeout, in milliseconds.
     pub timeout_ms: i32,
     /// The Java class of the content.
     pub class: String,
-    /// One encoded value.
+    /// One serialized value.
     pub content: Vec<u8>,
 }
 
 impl fmt::Debug for Frame {
-    /// The head: a content is long, and a failing test heard many.
+    /// Prints only the header, because contents are long and a failing test prints many frames.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (class, bytes) = (
             self.class.rsplit('.').next().unwrap_or_default(),
@@ -94,7 +95,7 @@ impl Frame {
         }
     }
 
-    /// The answer to this request.
+    /// Builds the response to this request.
     pub fn answer(&self, status: u16, class: &str, content: Vec<u8>) -> Self {
         let command = if self.command == HEARTBEAT {
             HEARTBEAT
@@ -110,7 +111,7 @@ impl Frame {
         }
     }
 
-    /// The bytes of this frame.
+    /// Encodes the frame.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = match self.layout {
             Layout::V1 => vec![1],
@@ -152,7 +153,8 @@ impl Frame {
         out
     }
 
-    /// The frame at the start of `bytes` and its length, or nothing while it is incomplete.
+    /// Decodes the frame at the start of `bytes` and returns it with its length, or `None` if it is
+    /// incomplete.
     pub fn decode(bytes: &[u8]) -> Option<(Self, usize)> {
         let (start, layout) = match bytes.first()? {
             1 => (1, Layout::V1),
@@ -212,7 +214,7 @@ impl Frame {
     }
 }
 
-/// The checksum of zlib, bit by bit.
+/// The CRC-32 of zlib, computed bit by bit.
 pub fn crc_32(bytes: &[u8]) -> u32 {
     let step = |crc: u32| {
         if crc & 1 == 1 {

@@ -7,10 +7,10 @@ use std::time::Duration;
 use crate::RawClient;
 use crate::frame::Frame;
 
-/// Often enough for the shortest idle close of these tests.
+/// Short enough for the shortest idle timeout in the tests.
 const HEARTBEATS_APART: Duration = Duration::from_millis(300);
 
-/// Keeps a raw client lively while it waits for something else.
+/// Keeps a raw client's connection alive while the test waits for something else.
 #[derive(Debug)]
 pub struct Heartbeats(Sender<()>);
 

@@ -1,26 +1,26 @@
-//! Hessian values as sofa-hessian 3.x writes them, spelled a second time.
+//! An independent implementation of Hessian as sofa-hessian 3.x writes it.
 //!
-//! Raw clients use this instead of the server's codec, so that a mistake there cannot agree with itself. It knows what the registry's
-//! messages need, trusts what it reads, and panics where it is wrong to: this is test code.
+//! Raw clients use this instead of the server's codec, so that a bug in that codec cannot cancel
+//! itself out. It supports only what the registry's messages need and panics on malformed input.
 
 use crate::text::Text;
 
-/// One value.
+/// A Hessian value.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    /// Nothing.
+    /// The null value.
     Null,
     /// A boolean.
     Bool(bool),
-    /// A 32-bit number.
+    /// A 32-bit integer.
     Int(i32),
-    /// A 64-bit number.
+    /// A 64-bit integer.
     Long(i64),
     /// A string.
     Text(Text),
-    /// A list, of whatever type.
+    /// A list of any type.
     List(Vec<Self>),
-    /// A map, of whatever type.
+    /// A map of any type.
     Map(Vec<(Self, Self)>),
     /// An object: class name, then fields by name.
     Object(String, Vec<(String, Self)>),
@@ -32,7 +32,7 @@ impl Value {
         text.map_or(Self::Null, Self::Text)
     }
 
-    /// The field of an object; null where it has none of that name.
+    /// Returns a field of an object, or null if it has no such field.
     pub fn field(&self, name: &str) -> &Self {
         let Self::Object(class, fields) = self else {
             panic!("{self:?} has no fields, wanted {name}")
@@ -44,7 +44,7 @@ impl Value {
             .map_or(&Self::Null, |(_, value)| value)
     }
 
-    /// The string, if it is one.
+    /// Returns the string, if the value is one.
     pub fn text(&self) -> Option<Text> {
         match self {
             Self::Text(text) => Some(text.clone()),
@@ -52,7 +52,7 @@ impl Value {
         }
     }
 
-    /// The number, if it is one.
+    /// Returns the integer, if the value is one.
     pub fn number(&self) -> Option<i64> {
         match self {
             Self::Int(number) => Some(i64::from(*number)),
@@ -61,7 +61,7 @@ impl Value {
         }
     }
 
-    /// The items of a list; nothing of anything else.
+    /// Returns the items of a list, or an empty slice for any other value.
     pub fn items(&self) -> &[Self] {
         match self {
             Self::List(items) => items,
@@ -69,14 +69,14 @@ impl Value {
         }
     }
 
-    /// The bytes of this value.
+    /// Encodes the value.
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::default();
         writer.value(self);
         writer.out
     }
 
-    /// The value at the start of `bytes`.
+    /// Decodes the value at the start of `bytes`.
     pub fn decode(bytes: &[u8]) -> Self {
         Reader {
             bytes,

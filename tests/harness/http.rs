@@ -1,4 +1,5 @@
-//! One HTTP request over one connection, answered in full: all that asking the admin pages takes.
+//! A minimal blocking HTTP client with one request per connection, which is enough to test the HTTP
+//! APIs.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -7,12 +8,12 @@ use crate::PATIENCE;
 
 const HEAD_END: &[u8] = b"\r\n\r\n";
 
-/// An answer.
+/// An HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reply {
     /// The status code.
     pub status: u16,
-    /// The headers as they came, names in lower case.
+    /// The headers in the order received, with lower-case names.
     pub headers: Vec<(String, String)>,
     /// The body.
     pub body: String,
@@ -33,17 +34,17 @@ impl Reply {
     }
 }
 
-/// GET.
+/// Sends a GET request.
 pub fn get(server: SocketAddr, path: &str) -> Reply {
     request(server, "GET", path, None)
 }
 
-/// POST with a JSON body.
+/// Sends a POST request with a JSON body.
 pub fn post(server: SocketAddr, path: &str, json: &str) -> Reply {
     request(server, "POST", path, Some(json))
 }
 
-/// POST with the fields of a form.
+/// Sends a POST request with a URL-encoded form.
 pub fn post_form(server: SocketAddr, path: &str, form: &str) -> Reply {
     let length = form.len();
     exchange(
@@ -55,7 +56,7 @@ pub fn post_form(server: SocketAddr, path: &str, form: &str) -> Reply {
     )
 }
 
-/// Any method with more headers, each with its line end, and no body.
+/// Sends a request with extra headers and no body. Each header must end with CRLF.
 pub fn request_with(server: SocketAddr, method: &str, path: &str, headers: &str) -> Reply {
     exchange(
         server,
@@ -65,7 +66,7 @@ pub fn request_with(server: SocketAddr, method: &str, path: &str, headers: &str)
     )
 }
 
-/// Any method, with a JSON body or none.
+/// Sends a request with an optional JSON body.
 pub fn request(server: SocketAddr, method: &str, path: &str, json: Option<&str>) -> Reply {
     let body = json.map_or(String::new(), |json| {
         format!(
@@ -80,12 +81,12 @@ pub fn request(server: SocketAddr, method: &str, path: &str, json: Option<&str>)
     )
 }
 
-/// Sends a request as it is written and reads the answer.
+/// Sends a raw request and reads the response.
 pub fn exchange(server: SocketAddr, request: &str) -> Reply {
     try_exchange(server, request).unwrap_or_else(|| panic!("no answer to {request:?}"))
 }
 
-/// Sends a request as it is written and reads the answer, if the server does not close first.
+/// Sends a raw request and reads the response. Returns `None` if the server closes without one.
 pub fn try_exchange(server: SocketAddr, request: &str) -> Option<Reply> {
     let mut stream =
         TcpStream::connect_timeout(&server, PATIENCE).expect("the HTTP port takes connections");
@@ -93,7 +94,8 @@ pub fn try_exchange(server: SocketAddr, request: &str) -> Option<Reply> {
         .set_read_timeout(Some(PATIENCE))
         .expect("a socket of ours");
     let mut bytes = Vec::new();
-    // A server that refuses a request half read resets the connection; what it said before still counts.
+    // A server that rejects a partly read request resets the connection. A response received before
+    // the reset still counts.
     let _ = stream
         .write_all(request.as_bytes())
         .and_then(|()| stream.read_to_end(&mut bytes));

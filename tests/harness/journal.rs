@@ -16,9 +16,9 @@ use rollcall_core::model::names::{
 use rollcall_core::model::publisher::{Holder, Order, Publisher};
 use rollcall_core::model::version::DatumVersion;
 
-/// The version that the clock gives when it is so much later.
+/// The clock-based version `later_ms` milliseconds from now.
 pub fn by_clock(later_ms: u64) -> DatumVersion {
-    // 2019-01-01 in Beijing.
+    // Midnight on 2019-01-01, Beijing time.
     const EPOCH_MS: u64 = 1_546_272_000_000;
     let now = SystemTime::now()
         .duration_since(UNIX_EPOCH)
@@ -27,7 +27,8 @@ pub fn by_clock(later_ms: u64) -> DatumVersion {
     DatumVersion::new((now_ms + later_ms - EPOCH_MS) << 15)
 }
 
-/// What a killed node of one core leaves: one publisher of the service `old`, and the versions it had reserved.
+/// Writes the journal of a killed single-core node: one publisher of the service `old`, and the
+/// reserved version limit.
 pub fn write_journal(
     data_dir: &Path,
     boot_id: [u8; 16],

@@ -1,4 +1,5 @@
-//! What publishers have said, and what a subscriber may be shown of it after what it has seen: nobody missing, nothing older.
+//! Records what publishers have published and checks the lists that subscribers receive: no
+//! publisher may be missing or revert to an older value.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,20 +7,20 @@ use std::time::Duration;
 
 use crate::text::Text;
 
-/// The round of the last word of a publisher.
+/// The round number of a publisher's final value.
 const LAST: u64 = u64::MAX;
 
 /// With this seed the cluster crash loop kills, freezes and stops a node at least once each.
 const CRASH_SEED: u64 = 5;
 
-/// The newest of what each publisher of each service has said. Nobody ever leaves.
+/// The latest round of each publisher of each service. Publishers never unregister.
 #[derive(Debug)]
 pub struct Ledger {
     publishers: usize,
     rounds: Vec<AtomicU64>,
 }
 
-/// A subscriber of all services that checks each list it is shown.
+/// Checks every list that one subscriber of all services receives.
 #[derive(Debug)]
 pub struct Witness {
     name: String,
@@ -28,17 +29,18 @@ pub struct Witness {
     lists: usize,
 }
 
-/// What a witness holds of a service.
+/// A checker's state for one service.
 #[derive(Clone, Debug, Default)]
 struct Held {
-    /// The last version that its present server showed.
+    /// The last version received from the current server.
     shown: i64,
     version: i64,
     rounds: Vec<u64>,
 }
 
 impl Ledger {
-    /// So many services, each with so many publishers, which have said nothing.
+    /// Creates a ledger of `services` services with `publishers` publishers each, none of which has
+    /// published yet.
     pub fn new(services: usize, publishers: usize) -> Arc<Self> {
         let rounds = (0..services * publishers).map(|_| AtomicU64::new(0));
         Arc::new(Self {
@@ -47,26 +49,26 @@ impl Ledger {
         })
     }
 
-    /// The names of all services, each at its number.
+    /// The names of all services, indexed by service number.
     pub fn services(&self) -> Vec<String> {
         let services = 0..self.rounds.len() / self.publishers;
         services.map(|service| service.to_string()).collect()
     }
 
-    /// What a publisher says next. Whoever asks publishes it.
+    /// Advances a publisher's round and returns the value, which the caller must publish.
     pub fn next(&self, service: usize, publisher: usize) -> Text {
         let round = &self.rounds[service * self.publishers + publisher];
         let round = round.fetch_add(1, Ordering::SeqCst) + 1;
         says(service, publisher, round)
     }
 
-    /// The last that a publisher says.
+    /// Returns a publisher's final value, which the caller must publish.
     pub fn last(&self, service: usize, publisher: usize) -> Text {
         self.rounds[service * self.publishers + publisher].store(LAST, Ordering::SeqCst);
         says(service, publisher, LAST)
     }
 
-    /// The rounds in a list of this service, one of each publisher.
+    /// Validates a list of this service and returns the round of each publisher.
     fn rounds(&self, service: usize, list: &[Text]) -> Result<Vec<u64>, String> {
         let mut rounds = vec![0; self.publishers];
         for text in list {
@@ -109,7 +111,7 @@ fn parse(text: &Text) -> Option<(usize, usize, u64)> {
 }
 
 impl Witness {
-    /// A subscriber of all services that was shown nothing yet.
+    /// Creates a checker that has received no lists.
     pub fn new(name: &str, ledger: &Arc<Ledger>) -> Self {
         Self {
             name: name.to_owned(),
@@ -119,13 +121,15 @@ impl Witness {
         }
     }
 
-    /// It is at another server from now on. That one may not have heard yet what the last one did: then it shows something older first, which
-    /// every published client passes over, for it holds a higher version (`sofaregistry-wire.md` 7.4).
+    /// Records that the subscriber has connected to another server. That server may lag behind the
+    /// previous one and push an older list first. All SOFARegistry clients ignore such a list,
+    /// because they hold a higher version.
     pub fn moves(&mut self) {
         self.held.iter_mut().for_each(|held| held.shown = 0);
     }
 
-    /// Takes a list it was shown, with its version where the client tells that; says what is wrong with it.
+    /// Checks a received list, with its version if the client exposes it. An error describes the
+    /// violation.
     pub fn sees(
         &mut self,
         service: &str,
@@ -142,17 +146,17 @@ impl Witness {
         })
     }
 
-    /// The names of the services that it watches.
+    /// The names of the subscribed services.
     pub fn services(&self) -> Vec<String> {
         self.ledger.services()
     }
 
-    /// How many lists it was shown.
+    /// The number of lists checked.
     pub fn lists(&self) -> usize {
         self.lists
     }
 
-    /// Whether it holds the last word of every publisher of every service.
+    /// Whether the final value of every publisher of every service has been received.
     pub fn has_last(&self) -> bool {
         let is_last =
             |held: &Held| !held.rounds.is_empty() && held.rounds.iter().all(|round| *round == LAST);
@@ -185,12 +189,12 @@ impl Witness {
     }
 }
 
-/// Numbers from a seed.
+/// A seeded pseudo-random number generator.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 
 impl Random {
-    /// The numbers of this seed.
+    /// Creates a generator from a seed.
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
@@ -201,13 +205,13 @@ impl Random {
         given.map_or(CRASH_SEED, |seed| seed.parse().expect("a seed is a number"))
     }
 
-    /// Lets a time below `end` pass: a crash comes at no event's time.
+    /// Sleeps for a random time below `end`, so that crashes are not aligned with any event.
     pub fn pause(&mut self, end: Duration) {
         let micros = u64::try_from(end.as_micros()).expect("a short time");
         std::thread::sleep(Duration::from_micros(self.below(micros)));
     }
 
-    /// The next number below `end`: SplitMix64.
+    /// Returns the next number below `end`, using SplitMix64.
     pub fn below(&mut self, end: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;

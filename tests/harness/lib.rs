@@ -1,6 +1,8 @@
-//! What tests share: the real binary as a process, the published clients as processes, raw clients, and a network that can be cut.
+//! The shared test harness: the real binary and third-party clients as processes, raw clients, and
+//! a network with fault injection.
 //!
-//! The codecs here are written a second time on purpose: a test that used the server's own would agree with its mistakes.
+//! The codecs here are deliberately independent of the server's. A test that used the server's
+//! codecs would share their bugs.
 #![forbid(unsafe_code)]
 
 pub mod access;
@@ -48,14 +50,16 @@ pub use relay::Relay;
 pub use text::Text;
 pub use tls::{Certificates, Tunnel};
 
-/// How long a test waits for what must come. A published client may take 10 s to come back after a restart, a node its share of the slots in half a
-/// minute, and tests share few cores.
+/// How long a test waits for an expected event. A third-party client may take 10 s to reconnect
+/// after a restart, a node may take 30 s to get its share of the slots, and tests share a few
+/// cores.
 pub const PATIENCE: Duration = Duration::from_secs(150);
 
 /// How long a test waits for a close or an exit that is due within seconds. Shorter than the default idle timeout, which would close any connection.
 pub const HANG: Duration = Duration::from_secs(60);
 
-/// Makes two tests of each scenario, on a node with one core and with two: messages take different paths.
+/// Generates two tests for each scenario, with one core and with two, because messages take
+/// different paths in each case.
 #[macro_export]
 macro_rules! on_one_and_two_cores {
     ($($(#[$doc:meta])* fn $name:ident($cores:ident: usize) $body:block)+) => {$(
@@ -78,12 +82,13 @@ macro_rules! on_one_and_two_cores {
     )+};
 }
 
-/// Asks until the answer is yes. For what nobody announces, such as a page that shows a count; everything else is waited for.
+/// Polls until a condition holds. Use it only for state that produces no event to wait for, such as
+/// a count on an admin page.
 pub fn eventually(what: &str, is_so: impl Fn() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !is_so() {
         assert!(Instant::now() < deadline, "never so: {what}");
-        // A pace, so that the question does not take the cores from whoever should make it true.
+        // Pause, so that polling does not take the CPU from the process under test.
         std::thread::sleep(Duration::from_millis(20));
     }
 }

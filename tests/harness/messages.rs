@@ -1,4 +1,4 @@
-//! What clients and sessions say to each other, as raw clients need it.
+//! The SOFARegistry client messages that raw clients send and receive.
 
 use std::collections::BTreeMap;
 
@@ -7,34 +7,34 @@ use crate::text::Text;
 
 const PACKAGE: &str = "com.alipay.sofa.registry.core.model";
 
-/// The full name of a class of the client protocol.
+/// The fully qualified name of a client protocol class.
 pub fn class(name: &str) -> String {
     format!("{PACKAGE}.{name}")
 }
 
-/// What every registration says.
+/// The fields common to all registration requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Registration {
     /// The service.
     pub data_id: Text,
-    /// Its group.
+    /// The service's group.
     pub group: Text,
-    /// The tenant; null says the default one.
+    /// The tenant. `None` selects the default.
     pub instance: Option<Text>,
     /// The client's zone.
     pub zone: Text,
     /// The client's application.
     pub app: Text,
-    /// The key of the registration, the same over reconnects.
+    /// The registration's ID, which stays the same across reconnects.
     pub regist_id: Text,
-    /// Counts what the client said about this registration.
+    /// The client increments this with each request for the registration.
     pub version: i64,
-    /// The client's clock.
+    /// The client's wall-clock time, in milliseconds.
     pub timestamp: i64,
 }
 
 impl Registration {
-    /// A registration for a service in the default group and zone, in its first version.
+    /// Creates version 1 of a registration in the default group and zone.
     pub fn new(data_id: &str, regist_id: &str) -> Self {
         Self {
             data_id: data_id.into(),
@@ -48,12 +48,12 @@ impl Registration {
         }
     }
 
-    /// The same with another version.
+    /// Sets the version.
     pub fn version(self, version: i64) -> Self {
         Self { version, ..self }
     }
 
-    /// The same for another zone.
+    /// Sets the zone.
     pub fn zone(self, zone: &str) -> Self {
         Self {
             zone: zone.into(),
@@ -61,7 +61,7 @@ impl Registration {
         }
     }
 
-    /// The same of another application.
+    /// Sets the application.
     pub fn app(self, app: &str) -> Self {
         Self {
             app: app.into(),
@@ -69,7 +69,7 @@ impl Registration {
         }
     }
 
-    /// PublisherRegister; without strings it unregisters.
+    /// Builds a `PublisherRegister`. With `None`, it unregisters the publisher.
     pub fn publish(&self, strings: Option<&[Text]>) -> Value {
         let event = if strings.is_some() {
             "REGISTER"
@@ -90,21 +90,21 @@ impl Registration {
         Value::Object(class("PublisherRegister"), fields)
     }
 
-    /// SubscriberRegister for a scope.
+    /// Builds a `SubscriberRegister` for a scope.
     pub fn subscribe(&self, scope: &str) -> Value {
         let mut fields = vec![("scope".into(), Value::Text(scope.into()))];
         fields.extend(self.fields("REGISTER"));
         Value::Object(class("SubscriberRegister"), fields)
     }
 
-    /// SubscriberRegister that ends a subscription.
+    /// Builds a `SubscriberRegister` that cancels the subscription.
     pub fn unsubscribe(&self, scope: &str) -> Value {
         let mut fields = vec![("scope".into(), Value::Text(scope.into()))];
         fields.extend(self.fields("UNREGISTER"));
         Value::Object(class("SubscriberRegister"), fields)
     }
 
-    /// ConfiguratorRegister.
+    /// Builds a `ConfiguratorRegister`.
     pub fn configure(&self) -> Value {
         Value::Object(class("ConfiguratorRegister"), self.fields("REGISTER"))
     }
@@ -133,7 +133,7 @@ impl Registration {
     }
 }
 
-/// SyncConfigRequest.
+/// Builds a `SyncConfigRequest`.
 pub fn sync_config() -> Value {
     let field = |name: &str, value: &str| (name.to_owned(), Value::Text(value.into()));
     Value::Object(
@@ -145,7 +145,7 @@ pub fn sync_config() -> Value {
     )
 }
 
-/// CancelAddressRequest.
+/// Builds a `CancelAddressRequest`.
 pub fn cancel_addresses(connections: &[&str]) -> Value {
     let connections = connections.iter().map(|&text| Value::Text(text.into()));
     Value::Object(
@@ -170,23 +170,23 @@ pub fn result(success: bool) -> Value {
     )
 }
 
-/// RegisterResponse.
+/// A decoded `RegisterResponse`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Registered {
-    /// Whether the registration holds.
+    /// Whether the request succeeded.
     pub success: bool,
-    /// Which registration.
+    /// The ID of the registration.
     pub regist_id: Option<Text>,
     /// The version the client sent.
     pub version: i64,
-    /// Whether the client should give up for good.
+    /// Whether the client must stop retrying.
     pub refused: bool,
-    /// Words for people.
+    /// A human-readable explanation.
     pub message: Option<Text>,
 }
 
 impl Registered {
-    /// Reads a RegisterResponse.
+    /// Decodes a `RegisterResponse`.
     pub fn of(value: &Value) -> Self {
         Self {
             success: value.field("success") == &Value::Bool(true),
@@ -201,34 +201,34 @@ impl Registered {
     }
 }
 
-/// What subscribers are shown: strings by zone.
+/// Published strings by zone, as subscribers receive them.
 pub type Zones = BTreeMap<String, Vec<Text>>;
 
-/// ReceivedData.
+/// A pushed list: a decoded `ReceivedData`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct List {
     /// The service.
     pub data_id: Text,
-    /// Its group.
+    /// The service's group.
     pub group: Text,
     /// The tenant.
     pub instance: Text,
     /// The data partition.
     pub segment: Text,
-    /// The scope of the subscribers it is for.
+    /// The scope of the target subscribers.
     pub scope: Text,
-    /// Its version.
+    /// The version of the list.
     pub version: i64,
-    /// The zone the subscribers live in.
+    /// The zone of the target subscribers.
     pub local_zone: Text,
-    /// The subscribers it is for.
+    /// The IDs of the target subscribers.
     pub regist_ids: Vec<Text>,
-    /// The strings.
+    /// The published strings by zone.
     pub zones: Zones,
 }
 
 impl List {
-    /// Reads a ReceivedData.
+    /// Decodes a `ReceivedData`.
     pub fn of(value: &Value) -> Self {
         let text = |name: &str| {
             value
@@ -260,7 +260,7 @@ impl List {
         }
     }
 
-    /// The strings of all zones, sorted: the order between publishers means nothing.
+    /// The strings of all zones, sorted, because the order of publishers is unspecified.
     pub fn strings(&self) -> Vec<Text> {
         sorted_strings(&self.zones)
     }
@@ -284,21 +284,21 @@ pub fn sorted_strings(zones: &Zones) -> Vec<Text> {
     strings
 }
 
-/// ReceivedConfigData.
+/// A pushed configuration value: a decoded `ReceivedConfigData`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// The setting.
+    /// The name of the setting.
     pub data_id: Text,
-    /// Its version; the original leaves it out where there is no value.
+    /// The version. SOFARegistry omits it if there is no value.
     pub version: Option<i64>,
-    /// The configurators it is for.
+    /// The IDs of the target configurators.
     pub regist_ids: Vec<Text>,
     /// The value, if there is one.
     pub value: Option<Text>,
 }
 
 impl Config {
-    /// Reads a ReceivedConfigData.
+    /// Decodes a `ReceivedConfigData`.
     pub fn of(value: &Value) -> Self {
         let boxed = value.field("dataBox");
         Self {

@@ -2,7 +2,8 @@
 
 use crate::{RawClient, Registration, Rollcall};
 
-/// A client on the same core as all others of a one-core node, at work before and after.
+/// A client that works before and after the bad input. On a single-core node it shares the core
+/// with the offending client.
 #[derive(Debug)]
 pub struct Neighbour {
     client: RawClient,

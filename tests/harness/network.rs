@@ -1,7 +1,7 @@
-//! Hosts with wires between them, of the test's own: for what only wires do to nodes. They end with the test.
+//! A virtual network with fault injection, which is removed when the test ends.
 //!
-//! Each host is a network namespace with one interface, and what it sends is carried here (TUN): losing, delaying and reordering packets is a few
-//! lines, and the same on every kernel.
+//! Each host is a network namespace with one TUN interface, and this module forwards the packets.
+//! That makes loss, delay and reordering simple to implement and identical on every kernel.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
@@ -22,62 +22,64 @@ use tun_rs::{DeviceBuilder, SyncDevice};
 use crate::drivers::require_root;
 use crate::ledger::Random;
 
-/// Longest packet: as on loopback, fewer packets are less work.
+/// The MTU. It is large, as on loopback, because fewer packets take less work.
 const PACKET_BYTES_MAX: u16 = 32 << 10;
 
-/// Where the kernel makes interfaces that a process reads and writes.
+/// The device that creates TUN interfaces.
 const INTERFACES: &str = "/dev/net/tun";
 
 /// A host on the network.
 #[derive(Clone, Debug)]
 pub struct Host {
-    /// The name of its network.
+    /// The name of the host's network namespace.
     pub namespace: String,
-    /// Its address.
+    /// The host's address.
     pub ip: Ipv4Addr,
 }
 
-/// What becomes of packets between two hosts.
+/// The faults applied to packets between hosts.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Weather {
-    /// So many in a thousand are lost.
+    /// Packets lost per thousand.
     pub lost: u64,
-    /// So many in a thousand arrive twice.
+    /// Packets duplicated per thousand.
     pub doubled: u64,
-    /// Each is under way for a time of its own up to this, so that some overtake others.
+    /// The upper bound of each packet's random delay, which also reorders packets.
     pub delay_max: Duration,
 }
 
-/// Some hosts and their wires. The test has a host of its own, on which it is fair weather.
+/// A set of connected hosts. The test has its own host, whose packets are exempt from random
+/// faults.
 #[derive(Debug)]
 pub struct Network {
-    /// Where the thread was that made them. Until the end it is on the host of the test, as is all that it starts.
+    /// The creating thread's original network namespace. Until the network is dropped, that thread
+    /// and everything it starts run on the test's host.
     home: File,
     wires: Arc<Mutex<Wires>>,
     carriers: Vec<JoinHandle<()>>,
-    /// All that are there, but that of the test.
+    /// All hosts except the test's.
     pub hosts: Vec<Host>,
     own: Host,
 }
 
 #[derive(Debug)]
 struct Wires {
-    /// From whom to whom nothing arrives.
+    /// The source and destination pairs whose packets are dropped.
     cut: BTreeSet<(Ipv4Addr, Ipv4Addr)>,
     weather: Weather,
     random: Random,
-    /// Where the test is.
+    /// The address of the test's host.
     own: Ipv4Addr,
 }
 
-/// When a packet arrives, which one it is, and at whom.
+/// A packet in flight: delivery time, sequence number, destination and bytes.
 type Arrival = (Instant, u64, Ipv4Addr, Vec<u8>);
 
 impl Network {
-    /// Where the thread is that made it.
+    /// The address of the test's host.
     pub const HERE: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 254);
 
-    /// So many hosts. Needs root and a kernel with TUN interfaces.
+    /// Creates a network of `hosts` hosts. Needs root and a kernel with TUN interfaces.
     pub fn of(hosts: u8) -> Self {
         require_root("network namespaces");
         assert!(
@@ -109,7 +111,8 @@ impl Network {
         network
     }
 
-    /// Has a thread for what each host sends, and one for what is under way. The calling thread stays on the host of the test.
+    /// Spawns one reader thread per host and one delivery thread. Leaves the calling thread on the
+    /// test's host.
     fn connect(&mut self) {
         let all: Vec<_> = self.hosts.iter().chain([&self.own]).cloned().collect();
         let ends = all.iter().map(|host| (host.ip, Arc::new(interface(host))));
@@ -128,25 +131,25 @@ impl Network {
         self.wires.lock().expect("no carrier panics")
     }
 
-    /// What the first sends to the other is lost; what that one sends arrives.
+    /// Drops packets from `from` to `to`. The opposite direction is unaffected.
     pub fn cut(&self, from: usize, to: usize) {
         let wire = (self.hosts[from].ip, self.hosts[to].ip);
         self.wires().cut.insert(wire);
     }
 
-    /// It arrives again.
+    /// Undoes [`Self::cut`].
     pub fn mend(&self, from: usize, to: usize) {
         let wire = (self.hosts[from].ip, self.hosts[to].ip);
         self.wires().cut.remove(&wire);
     }
 
-    /// Nothing reaches or leaves a host.
+    /// Drops all packets to and from a host.
     pub fn unplug(&self, host: usize) {
         let wires = self.wires_of(host);
         self.wires().cut.extend(wires);
     }
 
-    /// Puts its wires back.
+    /// Restores all links of a host.
     pub fn plug(&self, host: usize) {
         let wires: BTreeSet<_> = self.wires_of(host).collect();
         self.wires().cut.retain(|wire| !wires.contains(wire));
@@ -158,14 +161,14 @@ impl Network {
         others.flat_map(move |other| [(ip, other.ip), (other.ip, ip)])
     }
 
-    /// From here on this is what becomes of packets between hosts.
+    /// Sets the faults for all further packets between hosts.
     pub fn set_weather(&self, weather: Weather) {
         self.wires().weather = weather;
     }
 }
 
 impl Wires {
-    /// After which times a packet arrives: once, if all is well.
+    /// Returns the delay of each copy of a packet: none if it is lost, two if it is duplicated.
     fn fate(&mut self, from: Ipv4Addr, to: Ipv4Addr) -> Vec<Duration> {
         if self.cut.contains(&(from, to)) {
             return Vec::new();
@@ -194,7 +197,7 @@ impl Drop for Network {
         enter(&self.home);
         let all = self.hosts.iter().chain([&self.own]);
         for Host { namespace, .. } in all {
-            // Whoever reads an interface that is gone is told so, and ends.
+            // Deleting the interface fails the reader thread's `recv`, which ends that thread.
             let gone = ["-n", namespace, "link", "del", "wire"];
             let _ = Command::new("ip").args(gone).status();
             let _ = Command::new("ip")
@@ -207,7 +210,7 @@ impl Drop for Network {
     }
 }
 
-/// Makes a host with its interface, and goes there.
+/// Creates a host's namespace and interface, and moves the calling thread into the namespace.
 fn interface(host: &Host) -> SyncDevice {
     let Host { namespace, ip: at } = host;
     ip(&format!("netns add {namespace}"));
@@ -218,7 +221,7 @@ fn interface(host: &Host) -> SyncDevice {
     device.build_sync().expect("root may make interfaces")
 }
 
-/// Takes what a host sends, for as long as it has its interface.
+/// Reads the packets that a host sends, until its interface is deleted.
 fn take_packets(
     from: Ipv4Addr,
     end: &SyncDevice,
@@ -231,7 +234,8 @@ fn take_packets(
             return;
         };
         let packet = &packet[..bytes];
-        // Version 4, and the place of the receiver in its head; hosts say a few things in version 6 to nobody.
+        // Read the destination from the IPv4 header. Skip the few IPv6 packets that hosts send on
+        // their own.
         let (Some(0x45), Some(&[a, b, c, d])) = (packet.first(), packet.get(16..20)) else {
             continue;
         };
@@ -246,7 +250,7 @@ fn take_packets(
     }
 }
 
-/// Hands packets over when their time has come, until nobody sends any more.
+/// Delivers each packet when it is due, until all reader threads have ended.
 fn deliver(ends: &BTreeMap<Ipv4Addr, Arc<SyncDevice>>, under_way: &Receiver<Arrival>) {
     let mut waiting: BinaryHeap<Reverse<Arrival>> = BinaryHeap::new();
     loop {
@@ -261,7 +265,7 @@ fn deliver(ends: &BTreeMap<Ipv4Addr, Arc<SyncDevice>>, under_way: &Receiver<Arri
                     continue;
                 };
                 if let Some(end) = ends.get(&to) {
-                    // A host that is about to end takes nothing.
+                    // The send fails if the host is being removed.
                     let _ = end.send(&packet);
                 }
             }
@@ -270,7 +274,7 @@ fn deliver(ends: &BTreeMap<Ipv4Addr, Arc<SyncDevice>>, under_way: &Receiver<Arri
     }
 }
 
-/// Takes the thread into a network.
+/// Moves the calling thread into a network namespace.
 pub(crate) fn enter(network: &File) {
     move_into_link_name_space(network.as_fd(), Some(LinkNameSpaceType::Network))
         .expect("root may go where it likes");

@@ -1,4 +1,5 @@
-//! Packages for Debian: ours, made of what this test has built, and those that are installed on hosts of tests only.
+//! Debian packages: Rollcall's, built with the binary under test, and those that are installed only
+//! on test hosts.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,13 +13,13 @@ const PROJECT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 pub fn debian() -> PathBuf {
     require("the Debian package", &["dpkg"]);
     let made = Path::new(PROJECT).join("target/debian");
-    // One of another version would lie beside it.
+    // Remove any stale package of another version.
     let _ = fs::remove_dir_all(&made);
     run(Command::new(Path::new(PROJECT).join("tuning/package/build")).env("PROFILE", "dev"));
     packages(&made).pop().expect("the build made a package")
 }
 
-/// One of Debian's and what it needs, as `.ci/run` has fetched them.
+/// The paths of a Debian package and its dependencies, which `.ci/run` has downloaded.
 pub fn fetched(name: &str) -> Vec<PathBuf> {
     let packages = packages(&Path::new(PROJECT).join("target/tools").join(name));
     assert!(

@@ -1,6 +1,7 @@
-//! The real binary as a process of its own, on ports of its own, told what to do by flags and signals only.
+//! Runs the real binary as a child process on its own ports, controlled only through flags and
+//! signals.
 //!
-//! Every flag, log field and path that tests rely on is named here and nowhere else.
+//! The flags, log fields and paths that tests rely on are collected in this module.
 
 use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -19,27 +20,28 @@ use crate::network::Host;
 use crate::raw::RawClient;
 use crate::{PATIENCE, cpu, epoll_tier, eventually, http};
 
-/// Where a node listens.
+/// The listen addresses of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Addresses {
-    /// Clients' Bolt connections.
+    /// The Bolt port for clients.
     pub bolt: SocketAddr,
-    /// Discovery, digests and connection facts.
+    /// The session HTTP port: discovery, digests and connection details.
     pub session: SocketAddr,
-    /// Operations.
+    /// The meta HTTP port: admin operations.
     pub meta: SocketAddr,
-    /// Datums.
+    /// The data HTTP port: datum queries.
     pub data: SocketAddr,
 }
 
-/// A free port that the system does not hand to outgoing connections: a client that tries to come back to a port of that kind while no
-/// server listens there can end up connected to itself.
+/// Returns a free port outside the ephemeral range. A client that reconnects to an ephemeral port
+/// while no server listens there can end up connected to itself.
 pub fn free_port(ip: Ipv4Addr) -> SocketAddr {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let start = u16::try_from(std::process::id() % 50).expect("below 50") * 100;
     let candidates = std::iter::repeat_with(|| {
         let index = start.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % 5_000;
-        // Every other thousand is left to gRPC: a node that is down for a restart must find that port free, too.
+        // Reserve every other block of 1,000 ports for gRPC, so that a restarting node also finds
+        // that port free.
         22_000 + index / NACOS_OFFSET * 2 * NACOS_OFFSET + index % NACOS_OFFSET
     });
     let addresses = candidates.map(|port| SocketAddr::from((ip, port)));
@@ -50,7 +52,7 @@ pub fn free_port(ip: Ipv4Addr) -> SocketAddr {
 }
 
 impl Addresses {
-    /// Free ports of this host, see [`free_port`].
+    /// Free ports on the local host. See [`free_port`].
     pub fn free() -> Self {
         let free = || free_port(Ipv4Addr::LOCALHOST);
         Self {
@@ -61,7 +63,7 @@ impl Addresses {
         }
     }
 
-    /// The ports of the product, on a host where nothing else runs.
+    /// The default ports, for a host on which nothing else runs.
     pub fn usual(ip: Ipv4Addr) -> Self {
         let at = |port: u16| SocketAddr::from((ip, port));
         Self {
@@ -72,14 +74,15 @@ impl Addresses {
         }
     }
 
-    /// The core that owns the connection of the client at this address; nothing when there is no such connection.
+    /// The core that owns the connection from this client address, or `None` if there is no such
+    /// connection.
     pub fn core_of(&self, client: SocketAddr) -> Option<usize> {
         let connections = self.connections(&format!("?address={client}"));
         let core = connections.first()?["core"].as_u64();
         core.and_then(|core| usize::try_from(core).ok())
     }
 
-    /// What the node tells about its connections: all, or those that `query` asks for.
+    /// The details of the node's connections, filtered by `query` unless it is empty.
     pub fn connections(&self, query: &str) -> Vec<Json> {
         let reply = http::get(self.session, &format!("/connections/details{query}"));
         assert_eq!(reply.status, 200, "{reply:?}");
@@ -90,23 +93,23 @@ impl Addresses {
     }
 }
 
-/// How to start a node.
+/// The options for starting a node.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Data-plane cores.
+    /// The number of data-plane cores.
     pub cores: usize,
-    /// Settings by section and key, beyond what every test sets.
+    /// Settings named `section.key`, in addition to those that every test sets.
     pub settings: Vec<(&'static str, String)>,
-    /// Variables of the process.
+    /// Environment variables of the process.
     pub variables: Vec<(&'static str, String)>,
-    /// Whether clients and discovery are served at both loopback addresses.
+    /// Whether the Bolt and discovery ports listen on both loopback addresses.
     is_on_localhost: bool,
-    /// Where it runs, if not on this host.
+    /// The virtual host to run on, if any.
     host: Option<Host>,
 }
 
 impl Options {
-    /// A node of so many cores.
+    /// Default options for a node with `cores` cores.
     pub fn cores(cores: usize) -> Self {
         Self {
             cores,
@@ -117,31 +120,31 @@ impl Options {
         }
     }
 
-    /// The same with a variable of the process.
+    /// Adds an environment variable.
     pub fn variable(mut self, name: &'static str, value: impl ToString) -> Self {
         self.variables.push((name, value.to_string()));
         self
     }
 
-    /// The same with clients and discovery served at `localhost`, whichever of its addresses that is.
+    /// Makes the Bolt and discovery ports listen on all addresses of `localhost`.
     pub fn on_localhost(mut self) -> Self {
         self.is_on_localhost = true;
         self
     }
 
-    /// The same on a host of its own.
+    /// Runs the node on a virtual host.
     pub fn on_host(mut self, host: &Host) -> Self {
         self.host = Some(host.clone());
         self
     }
 
-    /// The same with one more setting, named `section.key`.
+    /// Adds a setting, named `section.key`.
     pub fn set(mut self, key: &'static str, value: impl ToString) -> Self {
         self.settings.push((key, value.to_string()));
         self
     }
 
-    /// The same with Nacos clients served, see [`Rollcall::nacos`].
+    /// Enables the Nacos ports. See [`Rollcall::nacos`].
     pub fn with_nacos(self) -> Self {
         let grpc = |mut http: SocketAddr| {
             http.set_port(http.port() + NACOS_OFFSET);
@@ -154,7 +157,8 @@ impl Options {
         self.set(NACOS, http).set("nacos.grpc", grpc(http))
     }
 
-    /// The command that starts such a node. In the `epoll` tier, whatever this thread starts from here on is refused io_uring.
+    /// The command that starts the node. In the `epoll` tier, every process that this thread starts
+    /// afterwards is refused io_uring.
     pub fn command(&self, addresses: &Addresses, data_dir: &Path) -> Command {
         epoll_tier::prepare_thread();
         let mut command = match &self.host {
@@ -182,7 +186,7 @@ impl Options {
             .env("ROLLCALL__NACOS__GRPC", "off")
             .env("ROLLCALL__DNS__LISTEN", "off");
         if self.host.is_some() {
-            // Others reach it there.
+            // Clients connect from other hosts, so allow unauthenticated remote access.
             command.env("ROLLCALL__ACCESS__OPEN", "bolt,nacos");
         }
         for (key, value) in &self.settings {
@@ -201,31 +205,31 @@ impl Options {
     }
 }
 
-/// Where Nacos clients are told to go.
+/// The setting for the address that Nacos clients are configured with.
 const NACOS: &str = "nacos.http";
-/// Those that speak gRPC connect at a port that is so much higher.
+/// Nacos gRPC clients connect to the HTTP port plus this offset.
 const NACOS_OFFSET: u16 = 1_000;
 
-/// What a node says that serves.
+/// The log message of a node that is ready to serve.
 const READY: &str = "ready";
-/// What one says that its cluster has not taken.
+/// The log message of a node that has not been admitted to its cluster.
 const WAITS: &str = "still waiting to join the cluster; clients are not served until then";
 
-/// A running node; ends with the test.
+/// A running node. It is killed when dropped.
 #[derive(Debug)]
 pub struct Rollcall {
     process: Child,
     options: Options,
     data_dir: PathBuf,
-    /// Removed with the node, if it was made for it.
+    /// The temporary data directory, if any, which is removed with the node.
     _temporary: Option<TempDir>,
     log: Arc<Mutex<Vec<String>>>,
-    /// Where it listens.
+    /// The listen addresses.
     pub addresses: Addresses,
 }
 
 impl Rollcall {
-    /// Starts a node of so many cores and waits until it is ready.
+    /// Starts a node with `cores` cores and waits until it is ready.
     pub fn start(cores: usize) -> Self {
         Self::with(Options::cores(cores))
     }
@@ -238,7 +242,7 @@ impl Rollcall {
         node
     }
 
-    /// Starts a node on a folder that outlives it and waits until it is ready.
+    /// Starts a node on a data directory that outlives it and waits until it is ready.
     pub fn on(options: Options, data_dir: &Path) -> Self {
         Self::until(READY, options, data_dir)
     }
@@ -261,7 +265,7 @@ impl Rollcall {
         node
     }
 
-    /// Starts a node that no cluster takes, and waits until it says so.
+    /// Starts a node that cannot join its cluster, and waits until it logs that.
     pub fn left_alone(options: Options) -> Self {
         let temporary = tempfile::tempdir().expect("a temporary folder");
         let mut node = Self::left_alone_on(options, temporary.path());
@@ -269,12 +273,12 @@ impl Rollcall {
         node
     }
 
-    /// The same on a folder that outlives it.
+    /// Starts a node that cannot join its cluster, on a data directory that outlives it.
     pub fn left_alone_on(options: Options, data_dir: &Path) -> Self {
         Self::until(WAITS, options, data_dir)
     }
 
-    /// Where Nacos clients are told that it is.
+    /// The address to configure Nacos clients with.
     pub fn nacos(&self) -> SocketAddr {
         let mut settings = self.options.settings.iter();
         let port = settings.find(|(key, _)| *key == NACOS);
@@ -287,7 +291,7 @@ impl Rollcall {
         self.process.id()
     }
 
-    /// Its data directory.
+    /// The data directory.
     pub fn data_dir(&self) -> &Path {
         &self.data_dir
     }
@@ -297,24 +301,24 @@ impl Rollcall {
         signal(self.pid(), "TERM");
     }
 
-    /// Waits until the process ended.
+    /// Waits for the process to exit.
     pub fn ended(&mut self, within: Duration) -> ExitStatus {
         wait(&mut self.process, within)
     }
 
-    /// Ends the process in order.
+    /// Stops the process gracefully and waits for it to exit.
     pub fn stop(&mut self) -> ExitStatus {
         self.terminate();
         self.ended(PATIENCE)
     }
 
-    /// Ends the process with no chance to say anything.
+    /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
         self.process.kill().expect("a process of ours");
         self.process.wait().expect("a process of ours");
     }
 
-    /// Starts the ended node again: same ports, same folder.
+    /// Restarts the stopped node with the same ports and data directory.
     pub fn restart(&mut self) {
         self.process = launch(
             &self.options,
@@ -325,13 +329,15 @@ impl Rollcall {
         );
     }
 
-    /// Starts the ended node again, on a number of cores, and kills it so long after, ready or not.
+    /// Restarts the stopped node with `cores` cores and kills it once `after` has passed, whether
+    /// or not it is ready.
     pub fn restart_on_and_kill(&mut self, cores: usize, after: Duration) {
         self.options.cores = cores;
         let log = &self.log;
         let (process, ready) = spawn(&self.options, &self.addresses, &self.data_dir, log, READY);
         self.process = process;
-        // Ready or not; only the end of its log would come sooner, and then there is nothing to kill.
+        // Wait out the deadline even if the node gets ready. The loop ends early only if the
+        // process has exited.
         let deadline = Instant::now() + after;
         while ready
             .recv_timeout(deadline.saturating_duration_since(Instant::now()))
@@ -340,18 +346,18 @@ impl Rollcall {
         self.kill();
     }
 
-    /// Starts the ended node again on another number of cores.
+    /// Restarts the stopped node with a different number of cores.
     pub fn restart_on(&mut self, cores: usize) {
         self.options.cores = cores;
         self.restart();
     }
 
-    /// The lines it logged so far.
+    /// The log lines so far.
     pub fn log(&self) -> Vec<String> {
         self.log.lock().expect("no reader panics").clone()
     }
 
-    /// The lines with this message that it logged so far.
+    /// The log lines so far that have this message.
     pub fn logged(&self, wanted: &str) -> Vec<Json> {
         let log = self.log();
         let lines = log
@@ -361,7 +367,7 @@ impl Rollcall {
         lines.filter(is_wanted).collect()
     }
 
-    /// A number that it tells in its metrics, with the labels as they stand there.
+    /// The value of a metric. `name` includes the labels exactly as `/metrics` prints them.
     pub fn metric(&self, name: &str) -> u64 {
         let text = http::get(self.addresses.data, "/metrics").body;
         let mut values = text
@@ -375,12 +381,13 @@ impl Rollcall {
             .unwrap_or_else(|error| panic!("{name} {value}: {error}"))
     }
 
-    /// A raw client.
+    /// Connects a raw client.
     pub fn client(&self) -> RawClient {
         RawClient::connect(self.addresses.bolt)
     }
 
-    /// A raw client whose connection belongs to this core. The kernel chooses the core by the client's port, so ports are tried.
+    /// Connects a raw client that is handled by this core. The kernel picks the core from the
+    /// client's port, so this retries until one matches.
     pub fn client_on_core(&self, core: usize) -> RawClient {
         let mut others = Vec::new();
         while others.len() < 200 {
@@ -394,7 +401,7 @@ impl Rollcall {
         panic!("no connection of {} landed on core {core}", others.len());
     }
 
-    /// How many publishers, subscribers and watchers the session counts.
+    /// The session's counts of publishers, subscribers and watchers.
     pub fn counts(&self) -> String {
         http::get(self.addresses.session, "/digest/data/count").body
     }
@@ -426,9 +433,9 @@ impl Rollcall {
         );
     }
 
-    /// Stops all pushes, or lets them go on.
+    /// Stops or resumes all pushes.
     pub fn stop_pushes(&self, stop: bool) {
-        // The original's words: the switch that stops pushes is "open".
+        // In SOFARegistry's terms, an "open" switch stops pushes.
         let path = if stop {
             "/stopPushDataSwitch/open"
         } else {
@@ -442,7 +449,7 @@ impl Rollcall {
         );
     }
 
-    /// CPU time that it took so far, in ticks of 10 ms.
+    /// The CPU time used so far, in ticks of 10 ms.
     pub fn cpu_ticks(&self) -> u64 {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid()))
             .expect("a process of ours");
@@ -505,7 +512,8 @@ pub fn signal(pid: u32, name: &str) {
     assert!(status.success(), "kill -{name} {pid}: {status}");
 }
 
-/// Has a process stand still until it gets `CONT`. One thread takes the signal when it has a CPU, and the others work on until then.
+/// Suspends a process until it receives `CONT`. Waits for all threads to stop, because they keep
+/// running until one is scheduled to handle the signal.
 pub fn freeze(pid: u32) {
     signal(pid, "STOP");
     eventually("all its threads stand still", || {
@@ -534,7 +542,7 @@ fn raise_open_files_limit() {
     setrlimit(Resource::Nofile, limit).expect("a process may raise its soft limit");
 }
 
-/// An example of the client for Rust, built in the same way.
+/// Builds the examples of the Rust client and returns the path of one.
 pub fn example(name: &str) -> PathBuf {
     build().join("examples").join(name)
 }
@@ -582,7 +590,7 @@ fn launch(
             } else {
                 "ended at start"
             };
-            // Let go before the panic, or the node's own end could not read it.
+            // Release the lock before panicking, so that the node's `Drop` can still read the log.
             let log = log.lock().expect("no reader panics").join("\n");
             panic!("the server {why}:\n{log}");
         }
@@ -605,7 +613,7 @@ fn spawn(
     (process, ready)
 }
 
-/// Keeps the log lines, and tells when one is what is waited for.
+/// Collects log lines in the background and signals each line whose message is `until`.
 fn follow(
     lines: impl BufRead + Send + 'static,
     log: Arc<Mutex<Vec<String>>>,

@@ -1,6 +1,8 @@
-//! A client made of a socket: says what a test wants said, and hears everything.
+//! A Bolt client on a plain socket, which sends exactly what a test specifies and records every
+//! frame.
 //!
-//! It decides how pushes are acknowledged, when it reads and from which port it comes, which no published client leaves to a test.
+//! It controls how pushes are acknowledged, when it reads and which port it connects from. No
+//! third-party client allows that.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io::{ErrorKind, Read, Write};
@@ -15,20 +17,20 @@ use crate::hessian::Value;
 use crate::messages::{self, Config, List, Registered, Registration};
 use crate::text::Text;
 
-/// What a raw client answers to a push.
+/// How a raw client responds to a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acknowledge {
-    /// That it took it.
+    /// A successful result.
     Success,
-    /// That handling it failed.
+    /// A failed result.
     Failure,
-    /// A Bolt error.
+    /// A Bolt error status.
     Error,
-    /// Nothing.
+    /// No response.
     Never,
 }
 
-/// What is read at once.
+/// The size of one read.
 const CHUNK_BYTES: u32 = 64 << 10;
 
 /// A connection to a session.
@@ -36,24 +38,24 @@ const CHUNK_BYTES: u32 = 64 << 10;
 pub struct RawClient {
     stream: TcpStream,
     bytes: Vec<u8>,
-    /// How many of `bytes` were taken.
+    /// The number of leading bytes of `bytes` that are already decoded.
     taken: usize,
     heard: VecDeque<Frame>,
     next_id: u32,
     ended: bool,
-    /// How long it rests after each 64 KiB it has read.
+    /// The pause after each 64 KiB read.
     rest: Duration,
     /// How pushes are acknowledged.
     pub acknowledge: Acknowledge,
 }
 
 impl RawClient {
-    /// Connects, from whatever port the system gives.
+    /// Connects from an ephemeral port.
     pub fn connect(session: SocketAddr) -> Self {
         Self::try_connect(session).expect("the session takes connections")
     }
 
-    /// Connects to the first of these sessions that is back.
+    /// Retries until one of these sessions accepts the connection.
     pub fn reconnect(sessions: &[SocketAddr]) -> Self {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -63,17 +65,18 @@ impl RawClient {
                     Err(error) => assert!(Instant::now() < deadline, "{session}: {error}"),
                 }
             }
-            // The pace of a client that looks for its server.
+            // Pause between attempts, as a real client does.
             std::thread::sleep(Duration::from_millis(20));
         }
     }
 
-    /// Connects, unless it is refused: a session that is full may have ended the connection before this side has looked at it.
+    /// Tries to connect. A session at its connection limit may close the connection before the
+    /// setup here completes.
     pub fn try_connect(session: SocketAddr) -> std::io::Result<Self> {
         Self::over(TcpStream::connect_timeout(&session, PATIENCE)?)
     }
 
-    /// Connects as one that reads slowly, so many bytes a second, and whose kernel takes little ahead of it.
+    /// Connects a slow reader with a small receive buffer, limited to `bytes_per_second`.
     pub fn connect_slowly(session: SocketAddr, bytes_per_second: u32) -> Self {
         let socket = Socket::new(Domain::for_address(session), Type::STREAM, None);
         let socket = socket.expect("a descriptor is left");
@@ -102,29 +105,29 @@ impl RawClient {
         })
     }
 
-    /// The address that the session sees.
+    /// The client address that the session sees.
     pub fn address(&self) -> SocketAddr {
         self.stream.local_addr().expect("a connected socket")
     }
 
-    /// Sends bytes as they are.
+    /// Sends raw bytes.
     pub fn send_bytes(&mut self, bytes: &[u8]) {
         self.stream.write_all(bytes).expect("the session reads");
     }
 
-    /// Sends bytes as they are, to a session that may have closed already.
+    /// Sends raw bytes to a session that may already have closed the connection.
     pub fn try_send_bytes(&mut self, bytes: &[u8]) -> std::io::Result<()> {
         self.stream.write_all(bytes)
     }
 
-    /// Sends a request and tells its id.
+    /// Sends a request and returns its ID.
     pub fn send(&mut self, message: &Value) -> u32 {
         let frame = self.request(message);
         self.send_bytes(&frame.encode());
         frame.id
     }
 
-    /// The frame of a request, with the next id.
+    /// Builds a request frame with the next ID.
     pub fn request(&mut self, message: &Value) -> Frame {
         let Value::Object(class, _) = message else {
             panic!("{message:?} is no message")
@@ -133,7 +136,7 @@ impl RawClient {
         Frame::request(self.next_id, class, message.encode())
     }
 
-    /// Sends a registration and waits until it is answered.
+    /// Sends a registration and waits for the response.
     pub fn register(&mut self, message: &Value) -> Registered {
         let id = self.send(message);
         self.registered(id)
@@ -145,7 +148,7 @@ impl RawClient {
         assert!(answer.success && !answer.refused, "refused: {answer:?}");
     }
 
-    /// Publishes one string to each service, under a key made of `name` and the service.
+    /// Publishes one string to each service, with a registration ID made of `name` and the service.
     pub fn publish_all(&mut self, services: &[String], name: &str, version: i64, value: &str) {
         for service in services {
             let registration = Registration::new(service, &format!("{name} of {service}"));
@@ -154,7 +157,7 @@ impl RawClient {
         }
     }
 
-    /// Subscribes to each service, in the scope that shows all zones.
+    /// Subscribes to each service with global scope, which covers all zones.
     pub fn subscribe_all(&mut self, services: &[String]) {
         for service in services {
             let registration = Registration::new(service, &format!("subscriber of {service}"));
@@ -162,7 +165,8 @@ impl RawClient {
         }
     }
 
-    /// Reads lists until each service has one with exactly these strings; gives all in the order they came.
+    /// Reads lists until each service has had one with exactly these strings. Returns all lists in
+    /// arrival order.
     pub fn lists_until(&mut self, services: &[String], strings: &[&str]) -> Vec<List> {
         let mut wanted: Vec<_> = strings.iter().map(|text| Text::from(*text)).collect();
         wanted.sort();
@@ -178,7 +182,7 @@ impl RawClient {
         lists
     }
 
-    /// The answer to a registration.
+    /// Waits for the response to a registration.
     pub fn registered(&mut self, id: u32) -> Registered {
         let answer = self.answer(id);
         assert_eq!(
@@ -190,19 +194,19 @@ impl RawClient {
         Registered::of(&Value::decode(&answer.content))
     }
 
-    /// The answer to a request.
+    /// Waits for the response to a request.
     pub fn answer(&mut self, id: u32) -> Frame {
         self.hear(PATIENCE, &format!("the answer to request {id}"), |frame| {
             matches!(frame.kind, Kind::Response(_)) && frame.id == id
         })
     }
 
-    /// The next list pushed.
+    /// Waits for the next pushed list.
     pub fn list(&mut self) -> List {
         List::of(&Value::decode(&self.push("ReceivedData").content))
     }
 
-    /// The next list pushed, or nothing when the session closed.
+    /// Waits for the next pushed list. Returns `None` if the session closes the connection.
     pub fn list_or_close(&mut self) -> Option<List> {
         loop {
             let frame = self.next_frame()?;
@@ -219,7 +223,7 @@ impl RawClient {
         self.list_until(|list| list.strings() == wanted)
     }
 
-    /// Reads lists until one fits.
+    /// Reads lists until one matches.
     pub fn list_until(&mut self, fits: impl Fn(&List) -> bool) -> List {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -231,7 +235,7 @@ impl RawClient {
         }
     }
 
-    /// The lists that came so far and were not asked for.
+    /// Removes and returns the lists that were received but not yet consumed.
     pub fn lists_heard(&mut self) -> Vec<List> {
         let (lists, others) = self
             .heard
@@ -244,17 +248,18 @@ impl RawClient {
             .collect()
     }
 
-    /// The next setting pushed.
+    /// Waits for the next pushed configuration value.
     pub fn config(&mut self) -> Config {
         Config::of(&Value::decode(&self.push("ReceivedConfigData").content))
     }
 
-    /// The next push of a class, acknowledged as told.
+    /// Waits for the next push of a class and acknowledges it as configured.
     pub fn push(&mut self, class: &str) -> Frame {
         self.hear(PATIENCE, class, |frame| is_push(frame, class))
     }
 
-    /// Sends a heartbeat and waits for its answer, by which time everything the session sent before has been heard.
+    /// Sends a heartbeat and waits for the response. By then, everything the session sent earlier
+    /// has been received.
     pub fn heartbeat(&mut self) -> Frame {
         self.next_id += 1;
         let id = self.next_id;
@@ -264,7 +269,7 @@ impl RawClient {
         })
     }
 
-    /// The next frame of any kind, or nothing when the session closed.
+    /// Waits for the next frame of any type. Returns `None` if the session closes the connection.
     pub fn next_frame(&mut self) -> Option<Frame> {
         if let Some(frame) = self.heard.pop_front() {
             return Some(frame);
@@ -272,7 +277,8 @@ impl RawClient {
         self.read(Instant::now() + PATIENCE, "anything")
     }
 
-    /// Reads until the session closes, within a time; gives what came before.
+    /// Reads until the session closes the connection, which must happen in time. Returns the
+    /// unconsumed frames.
     pub fn until_closed(&mut self, within: Duration) -> Vec<Frame> {
         let deadline = Instant::now() + within;
         while let Some(frame) = self.read(deadline, "the close") {
@@ -281,7 +287,7 @@ impl RawClient {
         self.heard.drain(..).collect()
     }
 
-    /// Ends this direction as a client that exits in order.
+    /// Shuts down the connection, like a client that exits cleanly.
     pub fn close(self) {
         let _ = self.stream.shutdown(Shutdown::Both);
     }
@@ -307,7 +313,8 @@ impl RawClient {
         }
     }
 
-    /// The next frame from the socket, acknowledged if it is a push; nothing when the session closed.
+    /// Reads the next frame from the socket and acknowledges it if it is a push. Returns `None` if
+    /// the session closed the connection.
     fn read(&mut self, deadline: Instant, wanted: &str) -> Option<Frame> {
         loop {
             if let Some((frame, length)) = Frame::decode(&self.bytes[self.taken..]) {
@@ -365,7 +372,7 @@ impl RawClient {
             Acknowledge::Error => frame.answer(2, "", Vec::new()),
             Acknowledge::Never => return,
         };
-        // The session may be closing; then the next read says so.
+        // The session may be closing the connection. The next read detects that.
         let _ = self.stream.write_all(&answer.encode());
     }
 }

@@ -1,7 +1,8 @@
-//! A way to the session that a test can cut: what a network does to a published client.
+//! A TCP relay between a third-party client and a session, for simulating network failures.
 //!
-//! It answers the client's question for servers with itself and passes bytes on. Towards the session it comes from a port that lands on the
-//! core the test names, and it can drop the client while the session still believes in the old connection.
+//! It answers server discovery with its own address and forwards bytes. It can connect from a port
+//! that lands on a chosen core, and it can drop the client while the session's side of the
+//! connection stays open.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -13,7 +14,7 @@ use crate::program::Addresses;
 /// A running relay.
 #[derive(Debug)]
 pub struct Relay {
-    /// Where a client asks for servers.
+    /// The server discovery endpoint for clients.
     pub endpoint: SocketAddr,
     ways: Arc<Ways>,
 }
@@ -31,8 +32,8 @@ struct Ways {
 struct Way {
     client: TcpStream,
     server: TcpStream,
-    /// The client has said something, so it holds this connection for its own: what is cut before may be none to it, and nothing to come
-    /// back from.
+    /// Whether the client has sent data. Until then, it may not consider the connection
+    /// established, so a cut would not make it reconnect.
     has_spoken: Arc<AtomicBool>,
 }
 
@@ -56,12 +57,12 @@ impl Relay {
         Self { endpoint, ways }
     }
 
-    /// Connections from now on land on this core of the node.
+    /// Makes further connections land on this core of the node.
     pub fn land_on(&self, core: usize) {
         *self.ways.core.lock().expect("no holder panics") = Some(core);
     }
 
-    /// Drops every client; the session keeps its side open until [`Self::release`].
+    /// Disconnects every client. The session's side stays open until [`Self::release`].
     pub fn cut_clients(&self) {
         self.ways.hold.store(true, Ordering::SeqCst);
         for way in self.ways.open.lock().expect("no holder panics").drain(..) {
@@ -74,14 +75,14 @@ impl Relay {
         }
     }
 
-    /// Ends the connections that the session still believes in.
+    /// Closes the session's side of the connections that were cut.
     pub fn release(&self) {
         for server in self.ways.held.lock().expect("no holder panics").drain(..) {
             let _ = server.shutdown(Shutdown::Both);
         }
     }
 
-    /// How many connections pass through now on which the client has said something.
+    /// The number of relayed connections on which the client has sent data.
     pub fn ways(&self) -> usize {
         let open = self.ways.open.lock().expect("no holder panics");
         let spoken = open
@@ -130,7 +131,8 @@ impl Ways {
         None
     }
 
-    /// Passes bytes on; those of a client are noted in `has_spoken`.
+    /// Forwards bytes in one direction. The flag, passed only for bytes from the client, is set
+    /// on the first read.
     fn pump(&self, mut from: TcpStream, mut to: TcpStream, has_spoken: Option<&AtomicBool>) {
         let mut chunk = [0; 64 * 1024];
         while let Ok(length @ 1..) = from.read(&mut chunk) {

@@ -1,4 +1,5 @@
-//! A host with a systemd and a network of its own, on which the unit of the product runs as it is installed. All that it writes is gone with it.
+//! A disposable container with its own systemd and network, which runs Rollcall's unit as
+//! installed. All its writes are discarded with it.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::Write;
@@ -15,33 +16,34 @@ use crate::program::binary;
 
 const TOOL: &str = "systemd-nspawn";
 const UNIT: &str = include_str!("../../tuning/systemd/rollcall.service");
-/// `/usr` is that of the test's host and cannot be written to, so the binary lies elsewhere.
+/// `/usr` is shared with the host and read-only, so this override runs the binary from another
+/// path.
 const ELSEWHERE: &str = "[Service]\nExecStart=\nExecStart=/opt/rollcall serve\n";
 
-/// One such host. The thread that made it is in its network.
+/// A booted container. The creating thread is in its network namespace.
 #[derive(Debug)]
 pub struct SystemdHost {
     container: Child,
-    /// The first process there, as the test's host knows it.
+    /// The host's process ID of the container's init process.
     init: u32,
-    /// Where the thread was before.
+    /// The thread's original network namespace.
     home: File,
-    /// Its files, where they are more than this host's `/usr`.
+    /// The writable root file system, if the container needs more than the host's `/usr`.
     _root: Option<CopiedRoot>,
 }
 
 impl SystemdHost {
-    /// One that is up, with the unit `rollcall` installed and not started.
+    /// Boots a container with the unit `rollcall` installed but not started.
     pub fn boot() -> Self {
         let host = Self::booted(|| Self::try_to_boot(None));
         host.install();
         host
     }
 
-    /// The same without the unit, where programs can be installed.
+    /// Boots a container without the unit, on a writable root in which packages can be installed.
     pub fn boot_copy() -> Self {
         let host = Self::booted(|| Self::try_to_boot(Some(CopiedRoot::new()?)));
-        // Hosts that are made of images start nothing that is installed.
+        // Container images have a policy that keeps installed services from starting.
         let _ = host.run("rm", &["-f", "/usr/sbin/policy-rc.d"]);
         host
     }
@@ -99,13 +101,13 @@ impl SystemdHost {
         let units = "/etc/systemd/system";
         self.write(&format!("{units}/rollcall.service"), UNIT);
         self.write(&format!("{units}/rollcall.service.d/test.conf"), ELSEWHERE);
-        // Nobody sets a network up that comes from outside.
+        // The network is provided from outside, so networkd would wait for it in vain.
         let online = self.path(&format!("{units}/systemd-networkd-wait-online.service"));
         symlink("/dev/null", online).expect("a host of ours");
         self.systemctl("daemon-reload").expect("it is up");
     }
 
-    /// Writes a file there that only root can read.
+    /// Writes a file in the container that only root can read.
     pub fn write(&self, path: &str, text: &str) {
         let path = self.path(path);
         let folder = path.parent().expect("a file lies in a folder");
@@ -117,18 +119,20 @@ impl SystemdHost {
         written.expect("a host of ours");
     }
 
-    /// A file as it is there.
+    /// The host's path to a file in the container.
     pub fn path(&self, path: &str) -> PathBuf {
         PathBuf::from(format!("/proc/{}/root{path}", self.init))
     }
 
-    /// What `systemctl` says there; an error says why not.
+    /// Runs `systemctl` in the container. Returns its standard output, or its standard error on
+    /// failure.
     pub fn systemctl(&self, words: &str) -> Result<String, String> {
         let words: Vec<_> = words.split(' ').collect();
         self.run("systemctl", &words)
     }
 
-    /// The same of any program.
+    /// Runs a program in the container. Returns its standard output, or its standard error on
+    /// failure.
     pub fn run(&self, program: &str, words: &[&str]) -> Result<String, String> {
         let mut command = Command::new("nsenter");
         command.args(["--target", &self.init.to_string()]);
@@ -159,7 +163,7 @@ impl Drop for SystemdHost {
     fn drop(&mut self) {
         enter(&self.home);
         if self.init != 0 {
-            // With it all that runs there ends, and then the container.
+            // Killing init ends all processes in the container, and then the container itself.
             let _ = Command::new("kill")
                 .args(["-KILL", &self.init.to_string()])
                 .status();
@@ -170,13 +174,13 @@ impl Drop for SystemdHost {
     }
 }
 
-/// A process that this one has started.
+/// Finds a child process of `parent`.
 fn child_of(parent: u32) -> Option<u32> {
     let processes = fs::read_dir("/proc").ok()?.flatten();
     let mut ids = processes.filter_map(|it| it.file_name().to_str()?.parse().ok());
     ids.find(|id: &u32| {
         let stat = fs::read_to_string(format!("/proc/{id}/stat")).unwrap_or_default();
-        // The name may have blanks; behind it come the state and the parent.
+        // The command name may contain spaces. The state and the parent ID follow it.
         let behind = stat.rsplit(')').next().unwrap_or_default();
         behind.split_whitespace().nth(1) == Some(&parent.to_string())
     })

@@ -1,6 +1,8 @@
-//! Text of UTF-16 units, lone surrogates included: what a Java or JavaScript string can hold and a Rust string cannot.
+//! UTF-16 text that may contain lone surrogates, which Java and JavaScript strings allow and Rust
+//! strings do not.
 //!
-//! A registry passes its clients' strings on as they came, so tests need the strings that are hardest to keep.
+//! The registry must pass client strings on unchanged, so tests need the strings that are hardest
+//! to preserve.
 
 use std::fmt;
 
@@ -11,12 +13,12 @@ use serde::de::{Deserialize, Deserializer, Visitor};
 pub struct Text(Vec<u16>);
 
 impl Text {
-    /// The text of these units, which need not be well formed.
+    /// Creates text from UTF-16 units, which need not be well formed.
     pub fn of_units(units: impl Into<Vec<u16>>) -> Self {
         Self(units.into())
     }
 
-    /// The units.
+    /// The UTF-16 units.
     pub fn units(&self) -> &[u16] {
         &self.0
     }
@@ -37,7 +39,8 @@ impl Text {
         json
     }
 
-    /// The bytes of Hessian text: each unit encoded by itself, so that a pair takes six bytes.
+    /// Encodes units as Hessian does: each one separately, so that a surrogate pair takes six
+    /// bytes.
     pub fn cesu_8(units: &[u16], out: &mut Vec<u8>) {
         for unit in units {
             match unit {
@@ -52,7 +55,7 @@ impl Text {
         }
     }
 
-    /// Reads `units` units from the start of `bytes`; also tells how many bytes they took.
+    /// Decodes `units` units from the start of `bytes`. Also returns the number of bytes consumed.
     pub fn from_cesu_8(bytes: &[u8], units: usize) -> (Vec<u16>, usize) {
         let mut text = Vec::with_capacity(units);
         let mut at = 0;
@@ -112,7 +115,7 @@ impl fmt::Display for Text {
 }
 
 impl fmt::Debug for Text {
-    /// The JSON spelling, shortened: a failing test should not print a megabyte.
+    /// Prints the JSON form, truncated so that a failing test does not print a megabyte.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const SHOWN: usize = 60;
         match self.0.get(..SHOWN) {
@@ -128,7 +131,8 @@ impl fmt::Debug for Text {
 }
 
 impl<'de> Deserialize<'de> for Text {
-    /// Asks for bytes: for a lone surrogate the JSON reader then gives the three bytes it refuses in a string.
+    /// Deserializes from bytes, because the JSON parser rejects a lone surrogate in a string but
+    /// returns it as three bytes here.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Bytes;
 
@@ -148,7 +152,7 @@ impl<'de> Deserialize<'de> for Text {
     }
 }
 
-/// UTF-8 in which a lone surrogate stands as three bytes.
+/// Decodes WTF-8: UTF-8 in which a lone surrogate takes three bytes.
 fn of_wtf_8(bytes: &[u8]) -> Text {
     let mut units = Vec::with_capacity(bytes.len());
     let mut rest = bytes;
@@ -170,7 +174,8 @@ fn of_wtf_8(bytes: &[u8]) -> Text {
     Text(units)
 }
 
-/// What is hard to keep: lone surrogates, pairs across the border between two chunks, and more.
+/// Strings that are hard to preserve: lone surrogates, pairs that span a chunk boundary, and
+/// others.
 pub fn hard_strings() -> Vec<Text> {
     let pair = [0xd83d, 0xde00];
     let over_border = |before: usize| {

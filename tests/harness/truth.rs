@@ -1,13 +1,13 @@
-//! Publishers, subscribers and checks that the tests of a cluster share.
+//! Publishers, subscribers and assertions shared by the cluster tests.
 
 use crate::{RawClient, Rollcall, eventually, http};
 
-/// Enough that every node owns some.
+/// Enough services that every node owns some.
 pub fn services() -> Vec<String> {
     (0..24).map(|number| format!("service-{number}")).collect()
 }
 
-/// Waits until every node owns about its share, and nothing moves.
+/// Waits until every node owns about its share of the slots and no slot is moving.
 pub fn settled(nodes: &[Rollcall]) {
     for node in nodes {
         eventually("slots are where they shall be", || {
@@ -20,7 +20,7 @@ pub fn settled(nodes: &[Rollcall]) {
     }
 }
 
-/// A client at each node that watches all services.
+/// Connects one client to each node and subscribes it to all services.
 pub fn subscribers(nodes: &[Rollcall]) -> Vec<RawClient> {
     let subscribed = nodes.iter().map(|node| {
         let mut client = node.client();
@@ -30,7 +30,8 @@ pub fn subscribers(nodes: &[Rollcall]) -> Vec<RawClient> {
     subscribed.collect()
 }
 
-/// Each of them reads until all services have exactly these publishers; no list on the way has fewer.
+/// Has each subscriber read until all services have exactly these publishers, and asserts that no
+/// earlier list was shorter.
 pub fn all_see(subscribers: &mut [RawClient], strings: &[&str]) {
     for subscriber in subscribers {
         let seen = subscriber.lists_until(&services(), strings);

@@ -1,5 +1,5 @@
-//! Published clients and raw ones that publish and watch every service, whatever a test does to the servers meanwhile: each list that anybody is
-//! shown is checked.
+//! A background workload of third-party and raw clients that publish and subscribe to every service
+//! while a test disrupts the servers. Every received list is checked.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,26 +14,26 @@ use crate::messages::Registration;
 use crate::program::Rollcall;
 use crate::raw::RawClient;
 
-/// How often each process publishes something.
+/// The interval between two publishes of one process.
 const PACE: Duration = Duration::from_millis(10);
 
-/// How many publish what, and who watches.
+/// The size and client types of a workload.
 #[derive(Clone, Copy, Debug)]
 pub struct Crowd<'a> {
-    /// Which client publishes.
+    /// The client library that publishes.
     pub publishers: Published,
-    /// Services, each with a publisher in every publishing process.
+    /// The number of services. Each has a publisher in every publishing process.
     pub services: usize,
-    /// Publishing processes.
+    /// The number of publishing processes.
     pub processes: usize,
-    /// Clients that watch every service beside two raw ones.
+    /// The clients that subscribe to every service, in addition to two raw clients.
     pub watchers: &'a [Published],
 }
 
-/// Everybody at work.
+/// A running workload.
 #[derive(Debug)]
 pub struct Workload {
-    /// What was said.
+    /// The record of what was published.
     pub ledger: Arc<Ledger>,
     paces: Vec<Sender<()>>,
     publishers: Vec<JoinHandle<Client>>,
@@ -42,7 +42,7 @@ pub struct Workload {
 }
 
 impl Workload {
-    /// Spreads a crowd over these nodes and lets it begin.
+    /// Distributes the clients over these nodes and starts them.
     pub fn start(nodes: &[Rollcall], crowd: Crowd<'_>, random: &mut Random) -> Self {
         let ledger = Ledger::new(crowd.services, crowd.processes);
         let mut at = nodes.iter().cycle();
@@ -95,15 +95,16 @@ impl Workload {
         }
     }
 
-    /// Lets the time pass, unless somebody is shown something wrong.
+    /// Lets the workload run for a while. Panics as soon as a subscriber receives an invalid list.
     pub fn goes_on_for(&self, during: Duration) {
         if let Ok(violation) = self.violations.recv_timeout(during) {
             panic!("{violation}");
         }
     }
 
-    /// Has everybody say a last word, which everybody must be shown. Gives the clients, whose publishers live as long, and how many lists each
-    /// watcher has checked.
+    /// Publishes the final values and waits until every subscriber has received them. Returns the
+    /// clients, which keep their publishers alive, and the number of lists that each subscriber
+    /// checked.
     pub fn end(self) -> (Vec<Client>, Vec<usize>) {
         drop(self.paces);
         let publishers = self.publishers.into_iter();
@@ -126,7 +127,8 @@ fn acknowledged(client: &mut Client, ledger: &Ledger) {
         .for_each(|service| client.acknowledged(service, service));
 }
 
-/// Publishes changes until it is told to stop, and then the last of every service; what it published stays with the client it gives back.
+/// Spawns a thread that publishes changes until the sender is dropped, then the final value of
+/// every service. The thread returns the client, which keeps the publishers alive.
 fn publish(
     mut client: Client,
     ledger: &Arc<Ledger>,
@@ -152,7 +154,7 @@ fn publish(
     (stop, thread::spawn(run))
 }
 
-/// Checks what a published client is shown, to the last; tells how many lists that were.
+/// Checks a third-party client's lists up to the final values. Returns the number of lists.
 fn read(mut client: Client, mut witness: Witness, violated: &Sender<String>) -> usize {
     while !witness.has_last() {
         let (service, seen) = client.any_list();
@@ -161,7 +163,8 @@ fn read(mut client: Client, mut witness: Witness, violated: &Sender<String>) -> 
     witness.lists()
 }
 
-/// Checks what a raw client is shown, which tells versions, to the last; tells how many lists that were.
+/// Checks a raw client's lists and their versions up to the final values. Returns the number of
+/// lists.
 fn watch(
     sessions: &[SocketAddr],
     scope: &str,
@@ -194,7 +197,7 @@ fn watch(
 
 fn tell(violated: &Sender<String>, seen: Result<(), String>) {
     if let Err(violation) = seen {
-        // Whoever hears of the first hears no others.
+        // The receiver may be gone, because the first violation fails the test.
         let _ = violated.send(violation);
     }
 }

@@ -1,4 +1,4 @@
-//! The image for containers, with no more rights than its page gives it.
+//! The container image, run with only the documented privileges.
 
 use std::net::{Ipv4Addr, SocketAddr};
 

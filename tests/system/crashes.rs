@@ -1,4 +1,5 @@
-//! The server is killed again and again while everybody publishes, and no subscriber is ever shown that it was away.
+//! The server is killed repeatedly while clients publish, and no subscriber ever receives a shorter
+//! or older list.
 
 use std::time::{Duration, Instant};
 
@@ -10,9 +11,11 @@ const CORES: usize = 2;
 const SERVICES: usize = 200;
 const PUBLISHERS: usize = 3;
 const KILLS: usize = 20;
-/// Clients come back after up to 10 s: most lives end while some are still on their way, and some when all are back.
+/// The longest run between two kills. Clients take up to 10 s to reconnect, so most kills hit while
+/// some are still reconnecting, and some after all are back.
 const LIFE_MS_MAX: u64 = 5_000;
-/// A start takes about so long; every fourth does not live to see its end.
+/// About the duration of a start. After every fourth kill, the next start is killed within this
+/// time too.
 const START_MS_MAX: u64 = 200;
 
 #[test]

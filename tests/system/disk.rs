@@ -1,4 +1,5 @@
-//! A disk without room, or one that fails: publishing and pushing go on, the node says what is wrong, and all is safe again once it can be.
+//! A full or failing disk: publishes and pushes continue, the node reports the problem, and the
+//! journal recovers when the disk does.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -10,16 +11,16 @@ use rollcall_tests::{List, Options, RawClient, Rollcall, eventually, http};
 use tempfile::TempDir;
 
 const SERVICES: usize = 40;
-/// The journal's files of a node that holds little, several times over.
+/// Several times the journal size of a node with little data.
 const DISK_BYTES: u64 = 4 << 20;
 
-/// A file system of its own that is soon full. Goes with the test.
+/// A small file system that fills quickly. It is unmounted when dropped.
 struct Disk {
     folder: TempDir,
 }
 
 impl Disk {
-    /// Mounts it.
+    /// Mounts the file system.
     fn mount() -> Self {
         require_root("a full disk");
         let folder = tempfile::tempdir().expect("a temporary folder");
@@ -34,7 +35,7 @@ impl Disk {
         self.folder.path().join("data")
     }
 
-    /// Takes all room that is left.
+    /// Fills all remaining space.
     fn fill(&self) {
         let mut ballast = File::create(self.ballast()).expect("a folder of ours");
         let mut bytes = vec![0; 64 << 10];
@@ -60,13 +61,14 @@ impl Drop for Disk {
     }
 }
 
-/// A file system on a device that promises more than is behind it: once that is full, it takes writes as before, and fails to sync them.
+/// A file system on a thin-provisioned device. Once the backing disk is full, writes still succeed
+/// but syncs fail.
 struct ThinDisk {
     behind: Disk,
 }
 
 impl ThinDisk {
-    /// Makes and mounts it.
+    /// Creates and mounts the file system.
     fn mount() -> Self {
         assert!(
             Path::new("/dev/loop-control").exists(),
@@ -78,7 +80,8 @@ impl ThinDisk {
         run(Command::new("truncate")
             .args(["-s", "256M"])
             .arg(disk.image()));
-        // Without a journal of its own it goes on after a failure, as soon as there is room.
+        // Without an ext4 journal, the file system keeps working after a failure as soon as there
+        // is space.
         let mut make = Command::new("mkfs.ext4");
         make.args(["-q", "-O", "^has_journal", "-E", "nodiscard"]);
         run(make.arg(disk.image()));
@@ -93,7 +96,7 @@ impl ThinDisk {
         run(mount.arg(self.image()).arg(self.place()));
     }
 
-    /// Shows what is on the medium: the kernel's memory has also what it failed to bring there.
+    /// Remounts to drop the page cache, which still holds data that failed to reach the device.
     fn remount(&self) {
         run(Command::new("umount").arg(self.place()));
         self.mount_image();
@@ -123,7 +126,7 @@ fn run(command: &mut Command) {
     assert!(status.success(), "{command:?}: {status}");
 }
 
-/// A node that still ends must not keep it.
+/// Unmounts even if a node that is still exiting keeps the file system busy.
 fn unmount_lazily(place: &Path) {
     let _ = Command::new("umount").arg("--lazy").arg(place).status();
 }
@@ -134,12 +137,13 @@ fn services() -> Vec<String> {
         .collect()
 }
 
-/// What is published in this round: enough that the last page of a file has no room for all of it.
+/// The value of this round. It is large enough that a round does not fit in the last page of a
+/// file.
 fn value(round: i64) -> String {
     format!("{round}{}", "x".repeat(1_000))
 }
 
-/// Publishes to all services, and reads until the observer was shown all of it.
+/// Publishes to all services and reads until the observer has received all of the changes.
 fn pass(round: i64, publisher: &mut RawClient, observer: &mut RawClient) -> Vec<List> {
     let services = services();
     publisher.publish_all(&services, "a", round, &value(round));
@@ -152,7 +156,7 @@ fn observer(node: &Rollcall) -> RawClient {
     observer
 }
 
-/// What health and readiness say.
+/// The bodies of the health and readiness responses.
 fn health(node: &Rollcall) -> [String; 2] {
     ["/health/check", "/readyz"].map(|path| {
         let reply = http::get(node.addresses.data, path);
@@ -190,7 +194,7 @@ fn survives_a_crash(node: &mut Rollcall, round: i64, shown: &[List]) {
     shows_again(node, round, shown);
 }
 
-/// Everybody is there, as it was shown last, before anybody is back.
+/// Asserts that all publishers are listed with their last pushed values before any has reconnected.
 fn shows_again(node: &Rollcall, round: i64, shown: &[List]) {
     let again = observer(node).lists_until(&services(), &[&value(round)]);
     assert_eq!(again.len(), SERVICES, "{again:#?}");
@@ -217,7 +221,7 @@ on_one_and_two_cores! {
 
         disk.make_room();
         heals(&node);
-        // What was published while there was no room is safe, and so is what comes then.
+        // Both the changes made while the disk was full and later ones survive a crash.
         let shown = pass(6, &mut publisher, &mut observer);
         survives_a_crash(&mut node, 6, &shown);
     }
@@ -297,7 +301,7 @@ on_one_and_two_cores! {
         let disk = Disk::mount();
         let mut node = Rollcall::on(Options::cores(cores), &disk.data_dir());
         let (mut publisher, mut observer) = (node.client(), observer(&node));
-        // The log may be far larger than the disk.
+        // The log's size limit is far larger than this disk.
         let mut rounds = 1..;
         let mut pass = || {
             let round = rounds.next().expect("without end");

@@ -36,7 +36,7 @@ fn every_program_of_a_host_finds_services_by_the_lines_of_the_readme() {
         host.run("dpkg", &["--install", &there])
             .expect("nothing is missing");
     }
-    // The resolver asks nobody as long as there is no network.
+    // The resolver sends no queries while the host has no network.
     for words in ["add one type veth peer two", "set one up", "set two up"] {
         let words: Vec<_> = ["link"].into_iter().chain(words.split(' ')).collect();
         host.run("ip", &words).expect("a host of ours");
@@ -52,7 +52,7 @@ fn every_program_of_a_host_finds_services_by_the_lines_of_the_readme() {
         "10.0.0.1:12200",
     );
 
-    // As every program asks.
+    // Resolve through the C library, as ordinary programs do.
     eventually("it is found", || {
         let found = host.run("getent", &["ahostsv4", "com.example.Echo.rollcall"]);
         found.is_ok_and(|found| found.starts_with("10.0.0.1 "))

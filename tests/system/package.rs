@@ -1,4 +1,4 @@
-//! The package for Debian on a host with systemd, from the first day to the last.
+//! The Debian package on a systemd host: install, upgrade, remove and purge.
 
 use std::fs;
 
@@ -7,7 +7,7 @@ use rollcall_tests::{RawClient, Registration, eventually, package};
 
 #[test]
 fn a_package_serves_once_it_is_installed_and_keeps_what_it_knows_until_it_is_purged() {
-    // Whoever has a host is in its network, from where nothing can be fetched.
+    // Build first: booting the host moves this thread into a network without outside access.
     let made = package::debian();
     let host = SystemdHost::boot_copy();
     fs::copy(made, host.path("/tmp/rollcall.deb")).expect("a host of ours");
@@ -27,7 +27,7 @@ fn a_package_serves_once_it_is_installed_and_keeps_what_it_knows_until_it_is_pur
     let service = Registration::new("service", "publisher");
     publisher.register_well(&service.publish(Some(&["here".into()])));
 
-    // A new version of it takes the place of this one.
+    // Reinstalling the package acts as an upgrade.
     install().expect("it is there");
 
     eventually("it serves again", || {

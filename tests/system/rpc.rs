@@ -1,4 +1,4 @@
-//! SOFARPC, which knows providers from the registry alone, always finds one, whatever becomes of the nodes.
+//! SOFARPC, which discovers providers only through the registry, always finds one while nodes fail.
 
 use std::time::{Duration, Instant};
 
@@ -7,16 +7,16 @@ use rollcall_tests::{Client, Cluster, Network, Published, Rollcall, timing};
 
 use rollcall_tests::truth::settled;
 
-/// The service, and the name of whoever provides or calls it.
+/// The service, which is also the name of its publishers and subscribers.
 const ECHO: &str = "echo";
-/// Long enough that a silent node is taken for dead, and others decide about its services.
+/// Long enough that a silent node is considered dead and other nodes take over its services.
 const AWAY: Duration = Duration::from_secs(2);
-/// Less than what those get who may come back.
+/// Shorter than the grace period for reconnecting clients.
 const SOON: Duration = Duration::from_secs(15);
-/// What SOFARPC throws when it knows of nobody to call.
+/// The exception that SOFARPC throws when it knows no provider.
 const NO_ADDRESS: &str = "SofaRouteException";
 
-/// A process that provides the service, and where.
+/// Starts a provider process and returns it with its address.
 fn provider(node: &Rollcall) -> (Client, String) {
     let mut client = Client::of(Published::Rpc, node);
     let address = free_port(Network::HERE).to_string();
@@ -24,7 +24,7 @@ fn provider(node: &Rollcall) -> (Client, String) {
     (client, address)
 }
 
-/// For some seconds every call is answered, and the list of providers stays as it is.
+/// Asserts that for a few seconds every call succeeds and the provider list does not change.
 fn is_served(consumer: &mut Client) {
     let lists = consumer.lists_during(ECHO, AWAY);
     assert!(lists.is_empty(), "all providers were there: {lists:?}");
@@ -34,7 +34,7 @@ fn is_served(consumer: &mut Client) {
 
 #[test]
 fn calls_never_want_for_an_address_while_nodes_are_killed_frozen_and_unplugged() {
-    // Built before there is a network, from which nothing can be fetched.
+    // Build the driver first, because the virtual network has no outside access.
     Published::Rpc.command();
     let network = Network::of(3);
     let cluster = Cluster::on(&network);
@@ -78,7 +78,7 @@ fn calls_never_want_for_an_address_while_nodes_are_killed_frozen_and_unplugged()
     first.kill();
     consumer.lists_until_strings(ECHO, &[second_at.as_str(), &third_at]);
     timing::report("SOFARPC drops a killed provider", killed.elapsed(), SOON);
-    // The call that it was answering may fail; the next one finds another provider.
+    // A call in flight to the killed provider may fail. The next call finds another provider.
     let failures = consumer.calls(ECHO).failures;
     assert!(
         failures.iter().all(|why| !why.contains(NO_ADDRESS)),

@@ -1,4 +1,5 @@
-//! The unit that is shipped, under a real systemd: it starts when the node serves, comes back when that is killed, and ends in order.
+//! The shipped unit under a real systemd: it becomes active when the node is ready, restarts after
+//! a kill, and stops gracefully.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -14,7 +15,7 @@ fn the_unit_serves_when_it_is_started_comes_back_and_ends_in_order() {
 
     host.systemctl("start rollcall").expect("it starts");
 
-    // No waiting: a unit that is started serves.
+    // No wait is needed, because the start completes only when the node is ready.
     let mut publisher = RawClient::connect(CLIENTS);
     let service = Registration::new("service", "publisher");
     publisher.register_well(&service.publish(Some(&["here".into()])));

@@ -1,5 +1,6 @@
-//! One of three nodes at a time is killed, frozen or stopped, and now and then all of them at once, while published clients publish and watch:
-//! nobody is ever shown less than there is, or anything older.
+//! One of three nodes at a time is killed, frozen or stopped, and sometimes all are killed at once,
+//! while third-party clients publish and subscribe. No subscriber ever receives a shorter or older
+//! list.
 
 use std::time::{Duration, Instant};
 
@@ -11,9 +12,9 @@ use rollcall_tests::truth::settled;
 
 const SERVICES: usize = 60;
 const PROCESSES: usize = 2;
-/// How often something happens to a node: `ROLLCALL_SIEGE=200` for a long look.
+/// The default number of faults. Set `ROLLCALL_SIEGE=200` for a long run.
 const FAULTS: u64 = 5;
-/// Longer than a lease: others take over from a node that stands still for so long.
+/// Longer than a lease, so other nodes take over from a node that is frozen this long.
 const FROZEN_MS_MAX: u64 = 4_000;
 const QUIET_MS_MAX: u64 = 4_000;
 
@@ -42,7 +43,7 @@ fn whatever_happens_to_a_node_no_list_is_shorter_or_older() {
         println!("{:?}: fault {kind} of node {node}", began.elapsed());
         strike(&mut nodes[node], kind, &workload, &mut random);
         if fault % 2 == 1 {
-            // Before the others have made up for it.
+            // Kill all nodes before the cluster has recovered from the fault.
             workload.goes_on_for(Duration::from_millis(random.below(QUIET_MS_MAX)));
             println!("{:?}: all are killed", began.elapsed());
             kill_all(&mut nodes, &mut random);
@@ -81,7 +82,7 @@ fn strike(node: &mut Rollcall, kind: u64, workload: &Workload, random: &mut Rand
     }
 }
 
-/// They come back in any order, some a little later than others.
+/// Kills all nodes and restarts each after a random delay.
 fn kill_all(nodes: &mut [Rollcall], random: &mut Random) {
     nodes.iter_mut().for_each(Rollcall::kill);
     std::thread::scope(|scope| {

@@ -1,4 +1,5 @@
-//! What wires do to nodes that have a host each: whichever of them is unplugged, or heard and does not hear, clients of the others notice nothing.
+//! Network faults between nodes on separate hosts. When a node is fully or partly cut off, clients
+//! of the other nodes are unaffected.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +8,7 @@ use rollcall_tests::{Cluster, Network, Rollcall, Weather, eventually, http};
 
 use rollcall_tests::truth::{all_see, publisher, services, settled, subscribers};
 
-/// Three nodes; whoever publishes and subscribes does so at those that stay in touch.
+/// A three-node cluster on a virtual network.
 struct Site {
     nodes: Vec<Rollcall>,
     network: Network,
@@ -28,10 +29,12 @@ impl Site {
     }
 }
 
-/// Lets something happen to the wires, which ends again, and watches that every change reaches whoever can be reached, and no list is shorter.
+/// Applies a fault to the node `lost` and later removes it. Asserts that every change reaches the
+/// reachable subscribers and that no list is shorter.
 fn nobody_notices(site: &Site, lost: usize, happens: impl Fn(&Network), ends: impl Fn(&Network)) {
     let near: Vec<_> = (0..3).filter(|&node| node != lost).collect();
-    // What was taken back in an earlier turn is not published again.
+    // Use new names in each round, because registrations that were removed in an earlier round
+    // cannot be published again.
     let [first, second, far] = ["first", "second", "far"].map(|who| format!("{who} of {lost}"));
     let mut changing = publisher(&site.nodes[near[0]], &first);
     let others = [(near[1], &second), (lost, &far)];
@@ -79,8 +82,8 @@ fn whoever_hears_and_is_not_heard_is_missed_by_nobody_else() {
     }
 }
 
-/// Lets something happen to the wires while everybody changes everything, and watches that all of it is told when it has ended, and no list is
-/// shorter on the way.
+/// Applies a fault while all publishers keep changing all services. Asserts that the latest values
+/// arrive after the fault ends and that no list in between is shorter.
 fn all_is_told_at_last(
     site: &Site,
     time: &str,
@@ -96,7 +99,7 @@ fn all_is_told_at_last(
     all_see(&mut watching, &names.each_ref().map(String::as_str));
 
     happens(&site.network);
-    // Long enough that whoever is not heard is taken for dead by somebody.
+    // Long enough that a node whose packets are dropped is considered dead by a peer.
     let end = Instant::now() + Duration::from_secs(5);
     let mut version = 1;
     while Instant::now() < end {
@@ -161,7 +164,7 @@ fn two_whose_wire_is_cut_speak_through_the_third() {
     }
 }
 
-/// Through whom this node reaches others.
+/// The nodes that relay this node's links.
 fn relays(node: &Rollcall) -> Vec<String> {
     let told = http::get(node.addresses.session, "/api/links").json();
     let links = told["links"].as_array().expect("a list");

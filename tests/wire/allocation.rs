@@ -1,4 +1,4 @@
-//! Counts what a thread allocates: what is claimed about memory is measured.
+//! Counts the allocations of each thread, so that tests can verify claims about memory use.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -6,14 +6,14 @@ use std::cell::Cell;
 /// What a piece of code allocated.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Usage {
-    /// How often it asked for memory.
+    /// The number of allocations.
     pub(crate) allocations: usize,
-    /// The most bytes that it held at one time.
+    /// The peak number of bytes in use.
     pub(crate) peak_bytes: usize,
     held_bytes: usize,
 }
 
-/// Runs `code` and says what it allocated on this thread.
+/// Runs `code` and returns its result and what it allocated on this thread.
 pub(crate) fn measured<T>(code: impl FnOnce() -> T) -> (T, Usage) {
     USAGE.set(Usage::default());
     let value = code();
@@ -39,7 +39,7 @@ fn grow(bytes: usize) {
 
 fn shrink(bytes: usize) {
     let mut usage = USAGE.get();
-    // What was allocated before the measurement began may be freed in it.
+    // Memory allocated before the measurement may be freed during it.
     usage.held_bytes = usage.held_bytes.saturating_sub(bytes);
     USAGE.set(usage);
 }

@@ -1,8 +1,9 @@
-//! What nodes say to each other, and write into the log of Raft: nodes of two builds share a cluster while it is upgraded, and a build reads what
-//! the one before wrote.
+//! Pins the formats of peer messages and the Raft log. Two builds share a cluster during an
+//! upgrade, and each build reads what the previous one wrote.
 //!
-//! `tests/golden/nodes` has a file for each protocol, with the layout of every type. Whoever changes one raises `Protocols::OURS`, has the build
-//! speak both, and records the new one: `ROLLCALL_RECORD=1 cargo test -p rollcall-tests --test wire formats`.
+//! `tests/golden/nodes` has one file per protocol version, with the layout of every type. To change
+//! a layout, raise the supported protocol version, make the build support both versions, and record
+//! the new one: `ROLLCALL_RECORD=1 cargo test -p rollcall-tests --test wire formats`.
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
@@ -22,7 +23,7 @@ use serde_reflection::{Samples, Tracer, TracerConfig};
 
 use crate::golden;
 
-/// The layouts of some types and of all that is in them.
+/// The serde layouts of some types and of all the types that they contain.
 struct Layouts {
     tracer: Tracer,
     samples: Samples,
@@ -30,7 +31,7 @@ struct Layouts {
 
 impl Layouts {
     fn new() -> Self {
-        // One that a count of slots may be.
+        // The default value must be a valid slot count.
         let config = TracerConfig::default().default_u16_value(8);
         Self {
             tracer: Tracer::new(config),
@@ -38,7 +39,7 @@ impl Layouts {
         }
     }
 
-    /// An enum is found whole only if it is asked for by itself.
+    /// Traces a type. All variants of an enum are found only if it is traced on its own.
     fn with<T: DeserializeOwned>(mut self) -> Self {
         let traced = self.tracer.trace_type::<T>(&self.samples);
         traced.unwrap_or_else(|error| panic!("{}: {error}", std::any::type_name::<T>()));
@@ -51,7 +52,7 @@ impl Layouts {
     }
 }
 
-/// What goes over links: who is there, and what sessions, owners and copies say.
+/// The layouts of the handshake and of the messages between sessions, owners and replicas.
 fn links() -> Json {
     let layouts = Layouts::new()
         .with::<Meant>()
@@ -64,7 +65,7 @@ fn links() -> Json {
     layouts.with::<Content>().with::<Parcel>().listed()
 }
 
-/// What is in the log of Raft.
+/// The layouts of the commands in the Raft log.
 fn commands() -> Json {
     let layouts = Layouts::new().with::<Side>().with::<Switch>();
     let layouts = layouts.with::<IpAddr>().with::<NodeState>();
@@ -72,7 +73,7 @@ fn commands() -> Json {
     layouts.with::<ClusterCommand>().listed()
 }
 
-/// What two nodes come to that found a cluster: the bytes of a snapshot.
+/// The snapshot of a new cluster that two nodes have joined, in hexadecimal.
 fn snapshot() -> String {
     let mut state = ClusterState::default();
     let founded = ClusterCommand::Founded {

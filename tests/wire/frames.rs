@@ -1,4 +1,4 @@
-//! Bolt frames: every recording decodes to what its index says, and is written in the same bytes.
+//! Bolt frames: every recording decodes to the fields in its index and encodes to the same bytes.
 
 use rollcall_core::protocol::bolt::{
     Decoded, Frame, FrameError, Head, Kind, Protocol, Shared, decode,
@@ -34,7 +34,8 @@ fn every_recorded_frame_has_the_facts_of_its_index() {
     }
 }
 
-/// The facts as this decoder sees them, for the keys that the index has and a decoder can tell.
+/// The fields of the index, with every value that a decoder can determine replaced by the decoded
+/// one.
 fn facts_of(frame: &Frame<'_>, len: usize, index: &Json) -> Json {
     let (type_byte, command, timeout, status) = match frame.kind {
         Kind::Request { timeout_ms } => (1, 1, Some(timeout_ms), None),
@@ -80,7 +81,8 @@ fn facts_of(frame: &Frame<'_>, len: usize, index: &Json) -> Json {
 fn every_recorded_frame_is_written_in_the_same_bytes() {
     for recording in singles() {
         let (frame, len) = whole(&recording.bytes);
-        // Two things are read and never written: a header, and a switch that promises a checksum where none can be.
+        // The codec reads but never writes two things: a header, and a checksum switch in a version
+        // that has no checksum.
         let switch = recording.facts["fields"]["switch"].as_u64();
         if !frame.header.is_empty() || (frame.protocol == Protocol::V2Plain && switch != Some(0)) {
             continue;

@@ -1,4 +1,4 @@
-//! The recordings and their index: which bytes, and what a decoder must see in them.
+//! Loads the recordings and their index, which lists what a decoder must find in each.
 
 use std::fs;
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 
 /// One recording.
 pub(crate) struct Recording {
-    /// What the index says about it.
+    /// The recording's entry in the index.
     pub(crate) facts: Json,
     /// The recorded bytes.
     pub(crate) bytes: Vec<u8>,
@@ -48,10 +48,11 @@ pub(crate) fn folder() -> PathBuf {
     }
 }
 
-/// Stands for a surrogate in a text of the index; four hexadecimal digits follow.
+/// Marks a surrogate in a string of the index. Four hexadecimal digits follow it.
 const SURROGATE: char = '\u{f8ff}';
 
-/// JSON may spell a lone surrogate, no Rust string can hold it: each becomes a mark and its digits.
+/// Replaces each surrogate escape with a marker and its digits, because JSON allows lone surrogates
+/// and Rust strings do not.
 fn keep_surrogates(json: &str) -> String {
     let mut out = String::with_capacity(json.len());
     let mut rest = json;
@@ -74,7 +75,7 @@ fn keep_surrogates(json: &str) -> String {
     out
 }
 
-/// The UTF-16 units of a text of the index.
+/// The UTF-16 units of a string from the index.
 pub(crate) fn units(text: &str) -> Vec<u16> {
     let mut parts = text.split(SURROGATE);
     let mut units: Vec<u16> = parts.next().unwrap().encode_utf16().collect();
@@ -85,7 +86,7 @@ pub(crate) fn units(text: &str) -> Vec<u16> {
     units
 }
 
-/// Where to cut a recording: everywhere, or in about 300 places of a long one.
+/// The offsets at which to truncate a recording: all of them, or about 300 for a long one.
 pub(crate) fn cuts(bytes: &[u8]) -> impl Iterator<Item = usize> {
     let step = if bytes.len() <= 4_096 {
         1

@@ -1,4 +1,4 @@
-//! Senders who mean harm: small bodies that would cost a careless reader all its memory, its stack, or minutes.
+//! Hostile input: small bodies that would exhaust a naive decoder's memory, stack or time.
 
 use rollcall_core::encoding::hessian::{HessianError, Value};
 use rollcall_core::limits::{
@@ -35,7 +35,8 @@ fn publisher(data_list: &[u8]) -> Vec<u8> {
     object(publisher_register::CLASS, "dataList", data_list)
 }
 
-/// The error of reading this as a publisher, in memory that the frame's own size bounds.
+/// Decodes the body as a `PublisherRegister` and returns the error. Asserts that memory use is
+/// bounded by the body's size.
 fn refused(body: &[u8]) -> MessageError {
     let (decoded, usage) = measured(|| PublisherRegister::decode(body));
     assert!(
@@ -137,7 +138,7 @@ fn a_list_that_contains_itself_is_no_list_of_boxes() {
         let decoded =
             PublisherRegister::decode(&publisher(cycle)).map(|register| register.boxes.count());
 
-        // A reference to the register itself is an object, if one without a text.
+        // A reference to the request itself resolves to an object, although one without a string.
         assert!(
             matches!(decoded, Err(MessageError::Malformed(_)) | Ok(0 | 1)),
             "{decoded:?}"

@@ -1,6 +1,8 @@
-//! The wire against recordings of the Java and Node implementations, and against senders who mean harm.
+//! Tests the wire formats against recordings of the Java and Node implementations, and against
+//! hostile input.
 //!
-//! The recordings are in `tests/golden`; `ROLLCALL_GOLDEN` names another folder of the same format.
+//! The recordings are in `tests/golden`. `ROLLCALL_GOLDEN` selects another directory with the same
+//! layout.
 #![expect(
     clippy::unwrap_used,
     reason = "a test that unwraps nothing has failed, and says where"

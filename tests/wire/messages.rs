@@ -1,4 +1,5 @@
-//! Messages: recorded bodies are understood, answered in the same bytes as the Java library writes, and passed on intact.
+//! Messages: recorded bodies decode correctly, responses match the Java library's bytes, and
+//! payloads are forwarded intact.
 
 use rollcall_core::encoding::hessian::{Value, Writer};
 use rollcall_core::model::names::{DataInfoId, RegisterId, Scope};
@@ -34,7 +35,7 @@ fn the_content_of_every_recorded_frame_is_what_its_index_says() {
     }
 }
 
-/// The text of a field of the described object.
+/// The string value of a field in an object's index description.
 fn text<'a>(body: &'a Json, field: &str) -> Option<&'a str> {
     let fields = body["fields"].as_array().unwrap();
     fields.iter().find(|pair| pair[0] == field)?[1]["v"].as_str()
@@ -163,7 +164,7 @@ fn base() -> BaseRegister<'static> {
     }
 }
 
-/// A pair of surrogates across the border of the first chunk, and one half of a pair that lost the other.
+/// Awkward strings, including a surrogate pair across the first chunk boundary and lone surrogates.
 fn strange_texts() -> Vec<Vec<u16>> {
     let mut long = vec![u16::from(b'a'); 0x7fff];
     long.extend([0xd83d, 0xde00, 0xd800, 0x4e2d]);
@@ -179,7 +180,7 @@ fn strange_texts() -> Vec<Vec<u16>> {
 #[test]
 fn a_text_reaches_the_subscriber_byte_for_byte() {
     let texts = strange_texts();
-    // As a client may write them that splits a pair between two chunks.
+    // Encode a string as a client does that splits a surrogate pair between two chunks.
     let mut split = b"s\x80\x00".to_vec();
     split.extend(vec![b'a'; 0x7fff]);
     split.extend(b"\xed\xa0\xbd\x01\xed\xb8\x80");

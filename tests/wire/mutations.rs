@@ -1,4 +1,5 @@
-//! The entry points of the fuzz targets over changed recordings: a small, fixed part of what fuzzing does for hours.
+//! Runs the fuzz targets' entry points on mutated recordings: a small, deterministic sample of a
+//! fuzzing run.
 
 use rollcall_core::cluster::link::{Frame, Handshake, Kind};
 
@@ -15,7 +16,8 @@ const ROUNDS_PER_RECORDING: usize = 60;
 fn no_mutation_of_a_frame_panics() {
     mutate(&recordings("bolt", "frames"), |bytes| {
         bolt_frame(bytes);
-        // Behind the shortest header begins the class, behind that the content: let the bodies be tried as well.
+        // Also try the content on its own. For each possible header length, the class name follows
+        // the header and the content follows the class name.
         for head in [20, 22, 24].into_iter().filter(|&head| head < bytes.len()) {
             let class_len = usize::from(u16::from_be_bytes([bytes[head - 8], bytes[head - 7]]));
             if let Some(content) = bytes.get(head + class_len..) {
@@ -80,7 +82,7 @@ fn no_mutation_of_what_a_grpc_client_sends_panics_or_is_answered_with_much() {
         frame(0, 0, 1, &question),
         frame(1, 4, 3, &to("/Request/request")),
         frame(0, 1, 3, &question),
-        // The same path by its number, and a head in two frames.
+        // The same path by its HPACK index, in a header block split over two frames.
         frame(1, 0, 5, &[0x83]),
         frame(9, 4, 5, &[0xbe]),
         frame(0, 9, 5, &[&[2][..], &question, &[0, 0]].concat()),
@@ -154,7 +156,7 @@ fn no_mutation_of_a_question_panics_or_is_answered_with_much() {
     mutate(&recordings, dns_question);
 }
 
-/// A field of a protobuf message that has a length.
+/// A length-delimited protobuf field.
 fn field(tag: u8, content: &[u8]) -> Vec<u8> {
     let len = [content.len() as u8 | 0x80, (content.len() >> 7) as u8];
     [&[tag << 3 | 2], &len[..], content].concat()
@@ -178,7 +180,7 @@ fn mutate(recordings: &[Recording], try_out: impl Fn(&[u8])) {
     }
 }
 
-/// SplitMix64: the same numbers from the same seed, everywhere.
+/// SplitMix64, which gives the same sequence for a seed on every platform.
 struct Random(u64);
 
 impl Random {
@@ -193,7 +195,8 @@ impl Random {
         (self.next() % limit.max(1) as u64) as usize
     }
 
-    /// One to four changes: bytes set, bits flipped, pieces cut, doubled, or taken from the other recording.
+    /// Applies one to four mutations: set a byte, flip a bit, or cut, duplicate or splice in a
+    /// piece of the other recording.
     fn mutated(&mut self, bytes: &[u8], other: &[u8]) -> Vec<u8> {
         let mut bytes = bytes.to_vec();
         for _ in 0..=self.below(4) {

@@ -1,4 +1,5 @@
-//! Hessian values: every recording decodes to what its index says, and is written in the same bytes as Java writes it.
+//! Hessian values: every recording decodes to the value in its index and encodes to the same bytes
+//! as in Java.
 
 use rollcall_core::encoding::hessian::Value;
 use serde_json::Value as Json;
@@ -81,7 +82,8 @@ fn every_truncation_is_an_error() {
     }
 }
 
-/// Compares a value with its description, whose ids count the lists, maps and objects in the order of their beginnings.
+/// Compares a value with its index description, whose IDs number the lists, maps and objects in the
+/// order in which they start.
 pub(crate) struct Walk<'a> {
     pub(crate) id: &'a str,
     pub(crate) next_reference: u64,
@@ -162,7 +164,8 @@ impl Walk<'_> {
         }
         assert_eq!(expected["len"], items.len(), "{}", self.id);
         self.compare(&items[0], &expected["first"]);
-        // What lies between is not described; only a last value without an id of its own can be compared.
+        // The items in between are not described, so the last item can be compared only if it has
+        // no ID of its own.
         if expected["last"]["t"] != "list" {
             self.compare(items.last().unwrap(), &expected["last"]);
         }

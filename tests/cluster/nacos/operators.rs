@@ -1,4 +1,4 @@
-//! What is set of services as a whole, and what operators see of Nacos clients and have them do.
+//! Nacos service settings, health checks and the operator APIs.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};
@@ -44,7 +44,7 @@ fn where_few_are_healthy_all_are_told_to_be_as_soon_as_that_is_set() {
     eventually("all are told to be healthy", || count(&list(&node)) == 2);
     let after = list(&node);
     assert_eq!(after["reachProtectionThreshold"], true);
-    // Some clients take no list that is not newer than the last.
+    // Some clients ignore a list that is not newer than the previous one.
     assert!(after["lastRefTime"].as_u64() > before, "{after}");
     assert_eq!(of_service(&node, "DELETE", "service?").status, 400);
     assert_eq!(
@@ -54,14 +54,14 @@ fn where_few_are_healthy_all_are_told_to_be_as_soon_as_that_is_set() {
     eventually("one is healthy again", || count(&list(&node)) == 1);
 }
 
-/// Answers each request with 200, or with 500 while it is ill.
+/// Starts a provider that responds with 200, or with 500 while `is_ill` is set.
 fn provider(is_ill: Arc<AtomicBool>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("it is bound");
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let mut stream = stream;
-            // Whoever only looks whether it listens says nothing.
+            // A TCP health check connects without sending anything.
             let read = stream.read(&mut [0; 1_000]).unwrap_or_default();
             let status = if is_ill.load(Ordering::Relaxed) {
                 500

@@ -4,10 +4,10 @@ use rollcall_tests::{Client, Published, Rollcall, eventually, http};
 
 use super::{NEWEST, node};
 
-/// Clients that do as they are asked, and clients that do not understand it.
+/// A client that reconnects when asked to, and one that does not understand the request.
 const MOVED: [Published; 2] = [NEWEST, Published::NacosPython];
 
-/// Asks where clients are served, and follows to where operators are answered.
+/// Sends a request to the Nacos port and follows the redirect to the admin port.
 fn ask(node: &Rollcall, method: &str, path: &str) -> http::Reply {
     let reply = http::request(node.nacos(), method, path, None);
     if reply.status != 307 {
@@ -70,7 +70,7 @@ fn operators_see_each_client_and_have_it_connect_anew_while_nobody_sees_fewer() 
     let seen = observer.peek("sees");
     assert_eq!(seen["DEFAULT"].len(), 2);
     clients[0].republish("serves", &["10.0.0.1:81".into()]);
-    // What its former connection had goes when nobody has taken it over.
+    // The instances of the old connection are removed unless the new one takes them over.
     let seen = observer.lists_until_strings("sees", &["10.0.0.1:81", "10.0.0.2:80"]);
     assert!(
         seen.iter().all(|list| list.strings().len() >= 2),

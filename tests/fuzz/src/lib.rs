@@ -1,5 +1,5 @@
-//! What is done with hostile bytes, for the fuzz targets and for the mutation test alike: nothing may panic, and what
-//! was understood must survive being written and read again.
+//! The entry points shared by the fuzz targets and the mutation tests. No input may cause a panic,
+//! and anything that decodes must survive a round trip.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -29,7 +29,7 @@ use rollcall_core::protocol::sofa::{
 };
 use rollcall_core::support::tables::Seed;
 
-/// A stream of Bolt frames.
+/// Decodes a stream of Bolt frames.
 pub fn bolt_frame(bytes: &[u8]) {
     let mut rest = bytes;
     while !rest.is_empty() {
@@ -81,13 +81,14 @@ fn write_again(frame: &bolt::Frame<'_>) {
     );
 }
 
-/// One Hessian body.
+/// Decodes one Hessian body.
 pub fn hessian_value(bytes: &[u8]) {
     let Ok(value) = Value::decode(bytes) else {
         return;
     };
     let written = encoded(&value);
-    // Writing keeps one definition per class name, so a body with two of one name may not read back; see there.
+    // The encoder keeps one definition per class name, so a body with two definitions of one name
+    // may not decode again.
     if let Ok(again) = Value::decode(&written) {
         let _twice = encoded(&again);
     }
@@ -99,7 +100,7 @@ fn encoded(value: &Value<'_>) -> Vec<u8> {
     out
 }
 
-/// The content of a request of any class.
+/// Decodes the bytes as the content of each request class.
 pub fn request_message(bytes: &[u8]) {
     for class in [
         publisher_register::CLASS,
@@ -130,7 +131,7 @@ fn publish_again(register: &PublisherRegister<'_>) {
     }
 }
 
-/// What a client reads.
+/// Decodes the bytes as each message that a client receives.
 pub fn push_messages(bytes: &[u8]) {
     if let Ok(push) = ReceivedData::decode(bytes) {
         let texts: usize = push
@@ -147,7 +148,7 @@ pub fn push_messages(bytes: &[u8]) {
     let _result = PushResult::decode(bytes);
 }
 
-/// A message or a datagram of a Nacos client.
+/// Decodes a message or a datagram from a Nacos client.
 pub fn nacos_message(bytes: &[u8]) {
     match Asked::of(bytes) {
         Ok(Asked {
@@ -161,7 +162,7 @@ pub fn nacos_message(bytes: &[u8]) {
     let _taken = datagram::taken(bytes);
 }
 
-/// What a Nacos client sends by gRPC, cut into frames as they come.
+/// Feeds the bytes to a gRPC connection, frame by frame.
 pub fn grpc_frames(bytes: &[u8]) {
     let (mut rest, mut out) = (bytes, Vec::new());
     let partial = Rc::new(Cell::new(0));
@@ -186,7 +187,7 @@ pub fn grpc_frames(bytes: &[u8]) {
     assert_eq!(partial.get(), 0, "what is over counts no more");
 }
 
-/// The parameters of a Nacos client, and what others publish.
+/// Parses the bytes as Nacos request parameters and as a string published by another client.
 pub fn nacos_form(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     let pairs = text.split('&');
@@ -201,13 +202,14 @@ pub fn nacos_form(bytes: &[u8]) {
     instances.for_each(|instance| publish_instance(&instance));
 }
 
-/// Other clients read what is published of an instance.
+/// Asserts that the published form of an instance parses back to the same instance.
 fn publish_instance(instance: &Instance) {
     let text = instance.to_string();
     assert_eq!(Instance::parse(&text).as_ref(), Some(instance), "{text}");
 }
 
-/// A question by DNS, and a name for whatever it means.
+/// Parses a DNS query, checks that its service name survives a round trip, and bounds the size of
+/// the response.
 pub fn dns_question(bytes: &[u8]) {
     let terms = Terms {
         domain: Name::from_ascii("rollcall.").expect("a name"),
@@ -241,12 +243,12 @@ pub fn dns_question(bytes: &[u8]) {
     );
 }
 
-/// What somebody says first to a node, as if it were another one.
+/// Feeds the bytes to a node's handshake as if they came from a peer.
 pub fn node_greeting(bytes: &[u8]) {
     let secret = Secret::new(b"that nobody can guess").expect("long enough");
     let mut handshake = Handshake::answer(some_node(), Some(secret), [7; 32]);
     let (mut rest, mut out) = (bytes, Vec::new());
-    // In two pieces, as they may come.
+    // Split the input in two, as TCP may.
     for end in [bytes.len() / 2, bytes.len()] {
         let came = bytes.len() - rest.len();
         match handshake.receive(1, &rest[..end - came], &mut out) {
@@ -259,7 +261,7 @@ pub fn node_greeting(bytes: &[u8]) {
     }
 }
 
-/// A node as it tells of itself.
+/// The handshake greeting of a sample node.
 pub fn some_node() -> Hello {
     let identity = Identity {
         cluster: "prod".into(),
@@ -281,7 +283,8 @@ pub fn some_node() -> Hello {
     }
 }
 
-/// Records of a journal; and, as places and what is done to them, damage to a segment.
+/// Decodes the bytes as journal records. Also interprets them as offsets and bit masks with which
+/// to damage a valid segment.
 pub fn journal_segment(bytes: &[u8]) {
     let _malformed = record::read(bytes, |record| write_record_again(&record));
     let (sound, header) = segment();
@@ -301,7 +304,7 @@ pub fn journal_segment(bytes: &[u8]) {
     let _nothing_but_an_error = records(bytes, &header);
 }
 
-/// A record that was read can be written, and is then the same to a reader.
+/// Asserts that a decoded record can be encoded and decodes to the same record.
 fn write_record_again(record: &Record<'_>) {
     let mut names = Interner::new(Seed(1));
     match *record {
@@ -369,7 +372,7 @@ fn segment() -> (Vec<u8>, Header) {
     (bytes, header)
 }
 
-/// All that is found, with its place.
+/// All records found in a segment, with their offsets.
 fn records(segment: &[u8], header: &Header) -> Vec<(u64, String)> {
     let mut records = Vec::new();
     let mut scanner = Scanner::new(Expected {
