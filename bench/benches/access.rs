@@ -1,4 +1,4 @@
-//! What does it cost to know who registers, where operators have made keys?
+//! Benchmarks authenticating and authorizing a signed registration when access keys are configured.
 
 use std::hint::black_box;
 
@@ -15,7 +15,8 @@ use rollcall_core::protocol::sofa::{
 
 const NOW_MS: u64 = 1_795_322_700_000;
 
-/// As a Java client sends it that signs. A signature that is wrong takes as long as one that is right.
+/// A registration as a signing Java client sends it. A wrong signature takes as long to check as a
+/// correct one.
 fn registration() -> Vec<u8> {
     let mut register = PublisherRegister::empty();
     register.base.data_id = Some("com.example.orders.Pay:1.0@DEFAULT".into());
@@ -24,7 +25,7 @@ fn registration() -> Vec<u8> {
     register.boxes = ["10.0.0.1:12200?appName=orders"].into_iter().collect();
     let mut content = Vec::new();
     register.encode(&mut content);
-    // In the place of the map without entries.
+    // Replace the trailing empty attribute map.
     content.truncate(content.len() - 2);
     let mut writer = Writer::new(&mut content);
     writer.map();

@@ -1,4 +1,4 @@
-//! What does a change cost a program that follows a service with `rollcall-client`, apart from its socket?
+//! Benchmarks the cost of one change for a `rollcall-client` subscriber, without socket I/O.
 
 use std::hint::black_box;
 use std::time::Duration;
@@ -11,7 +11,8 @@ use rollcall_core::protocol::bolt::{CODEC_HESSIAN, Frame, Kind, Protocol};
 use rollcall_core::protocol::sofa::Boxes;
 use rollcall_core::protocol::sofa::received_data::{self, Prefix};
 
-/// Each is another program: the memory of one that was pushed to is in no cache when it is again.
+/// The number of separate clients. With this many, a client's memory has left the CPU cache before
+/// its next push.
 const PROGRAMS: usize = 1_000;
 
 struct Program {
@@ -60,7 +61,7 @@ impl Program {
     }
 }
 
-/// A list in which the first provider is another with each version.
+/// Encodes a list whose first provider changes with every version.
 fn push(service: &DataInfoId, providers: usize, version: i64) -> Vec<u8> {
     let texts = (0..providers).map(|number| match number {
         0 => format!("10.1.0.1:{version}"),

@@ -1,6 +1,8 @@
-//! What does the journal cost: per record that is written, and per publisher that is replayed, checksums included?
+//! Benchmarks the journal: the cost per record written and per publisher replayed, including
+//! checksums.
 //!
-//! 100,000 publishers of 1,000 services; boxes are 200 bytes long, as addresses with their parameters are.
+//! The data set has 100,000 publishers in 1,000 services. Values are 200 bytes long, like an
+//! address with its parameters.
 
 use std::hint::black_box;
 use std::net::SocketAddr;
@@ -16,16 +18,16 @@ use rollcall_core::model::publisher::{Holder, Order, Publisher};
 use rollcall_core::model::version::DatumVersion;
 use rollcall_core::support::tables::Seed;
 
-/// Who keep renewing what they publish, a service each, so many registrations in a run.
+/// Clients that keep republishing, each to its own service, in batches of `RUN` registrations.
 const CLIENTS: usize = 2;
 const RUN: usize = 32;
-/// What one write takes.
+/// The size of one journal write.
 const GATHERED_BYTES: usize = 256 << 10;
 
 const SEED: Seed = Seed(7);
 const SERVICES: usize = 1_000;
 const PUBLISHERS: usize = 100_000;
-/// What io reads at once.
+/// The size of one read by the I/O layer.
 const PIECE_BYTES: usize = 32 * BLOCK_BYTES;
 
 fn service(number: usize) -> DataInfoId {
@@ -76,7 +78,8 @@ fn writer(out: &mut Vec<u8>) -> SegmentWriter {
     SegmentWriter::new(&header, out)
 }
 
-/// A segment with all publishers; each of the services in a run of its own, or each with one after the other.
+/// Builds a segment with all publishers: grouped by service as in a snapshot, or with services
+/// interleaved.
 fn segment(services: &[DataInfoId], is_snapshot: bool) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut writer = writer(&mut bytes);
@@ -166,7 +169,7 @@ fn read(c: &mut Criterion) {
             });
         });
         group.bench_function(format!("replay_{order}"), |b| {
-            // What was replayed stays: a start gives nothing back.
+            // Exclude the drop: a real startup keeps the replayed state.
             b.iter_with_large_drop(|| {
                 let replayed = replay(&segment);
                 assert_eq!(replayed.services.len(), SERVICES);

@@ -1,4 +1,4 @@
-//! What does it cost to say a registration to another node, and to hear it; and a list of many?
+//! Benchmarks encoding and decoding peer messages: single registrations and one long list.
 
 use std::hint::black_box;
 use std::net::SocketAddr;
@@ -13,9 +13,9 @@ use rollcall_core::model::publisher::{Holder, Order, Publisher};
 use rollcall_core::model::version::DatumVersion;
 
 const PUBLISHERS: u64 = 10_000;
-/// Published by each.
+/// The size of each published value.
 const TEXT_BYTES: usize = 200;
-/// Registrations that one frame carries where there is much to say.
+/// Registrations per frame on a busy link.
 const PER_FRAME: usize = 64;
 
 fn service(number: u64) -> DataInfoId {

@@ -1,4 +1,4 @@
-//! What does it cost to know who has a service, and to say who should?
+//! Benchmarks slot lookup and slot assignment.
 
 use std::hint::black_box;
 
@@ -8,7 +8,7 @@ use rollcall_core::cluster::slots::assigner::{assign, found};
 use rollcall_core::cluster::slots::{Epoch, Node, NodeState, Row, SlotCount, Table};
 use rollcall_core::model::names::{DataInfoId, Incarnation, NodeId};
 
-/// Nodes that have a slot.
+/// Replicas per slot, including the owner.
 const COPIES: usize = 3;
 
 fn nodes(count: u64, weight: u16) -> Vec<Node> {
@@ -37,7 +37,7 @@ fn services() -> Vec<DataInfoId> {
     (0..1_000).map(service).collect()
 }
 
-/// Which core of this node is a service's home, with so many cores, and who owns it in a cluster of 8 nodes?
+/// Looks up a service's home core for several core counts, and its owner in a cluster of 8 nodes.
 fn look_up(c: &mut Criterion) {
     let ids = services();
     let mut group = c.benchmark_group("slots");
@@ -64,7 +64,8 @@ fn look_up(c: &mut Criterion) {
     group.finish();
 }
 
-/// How long does meta think about all slots: at the beginning, when nothing changed, when a node joins, when one leaves?
+/// Computes the full assignment: at founding, without a change, when a node joins and when one
+/// leaves.
 fn assigning(c: &mut Criterion) {
     let mut group = c.benchmark_group("assigner");
     group.sample_size(20);

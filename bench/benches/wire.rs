@@ -1,6 +1,8 @@
-//! What does the wire cost: per request that comes in, per answer and push that goes out, per push body that is encoded?
+//! Benchmarks the Bolt codec: decoding requests, encoding responses and pushes, and encoding push
+//! bodies.
 //!
-//! Bodies are those of the Java client; boxes are 200 bytes long, as addresses with their parameters are.
+//! Messages match those of the Java client. Values are 200 bytes long, like an address with its
+//! parameters.
 
 use std::hint::black_box;
 

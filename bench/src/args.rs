@@ -1,4 +1,4 @@
-//! The command line.
+//! Command-line arguments: one subcommand per scenario.
 
 pub(crate) mod roster;
 
@@ -10,7 +10,7 @@ use crate::harness::options::Common;
 /// Default size of a published value.
 pub(crate) const TEXT_BYTES: usize = 64;
 
-/// Loads a registry and reports what it takes.
+/// Load generator and benchmark suite for Rollcall.
 #[derive(Debug, Parser)]
 #[command(name = "rollcall-bench", version)]
 pub(crate) struct Args {
@@ -20,287 +20,292 @@ pub(crate) struct Args {
     pub(crate) common: Common,
 }
 
-/// What to measure.
+/// The scenario to run.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Scenario {
-    /// One change until all N subscribers have it.
+    /// Latency from one change until all subscribers have received it.
     Fanout(Fanout),
-    /// Registrations per second, one at a time and pipelined.
+    /// Registration throughput, one at a time and pipelined.
     Publish(Publish),
-    /// Many registrations from many connections at once.
+    /// A burst of registrations from many connections at once.
     Burst(Burst),
-    /// All clients of a deployment come at once.
+    /// All clients of a deployment connect at once.
     Storm(Storm),
-    /// A service whose publishers change at a fixed rate.
+    /// Push latency while a service's publishers change at a fixed rate.
     Churn(Churn),
-    /// Many clients, a rolling deployment, a few that never read.
+    /// Many idle clients, a rolling deployment and a few clients that never read.
     Mixed(Mixed),
-    /// Watchers over plain HTTP and programs with the Rust client, beside clients over Bolt.
+    /// HTTP watchers and Rust clients, compared with Bolt clients.
     Followers(Followers),
-    /// Ten million publishers and forty million subscriptions, or a part of them: memory, speed meanwhile, and a kill.
+    /// Up to ten million publishers and forty million subscriptions: memory, latency and restart
+    /// time.
     #[command(name = "box")]
     Full(Full),
-    /// Registrations and heartbeats of others while one core pushes to many, back to back.
+    /// Registration and heartbeat latency during a continuous fan-out on the same core.
     Neighbours(Neighbours),
-    /// Pushes while others list everything over HTTP, in a loop.
+    /// Push latency while HTTP clients list all registrations in a loop.
     Curious(Curious),
-    /// Questions by DNS, beside an echo of the same datagrams.
+    /// DNS query throughput and latency, compared with a UDP echo server.
     Dns(Dns),
-    /// Subscribers beside some that never read.
+    /// Push latency when some subscribers never read.
     Deaf(Deaf),
-    /// Two data cores beside one, both on the server's one CPU.
+    /// Two data-plane cores compared with one, sharing a single CPU.
     Cores(Cores),
-    /// Two data cores beside one, each on a CPU of its own, where there are four.
+    /// Two data-plane cores compared with one, each on its own CPU (needs four CPUs).
     Apart(Apart),
-    /// What the journal costs, and how soon a killed server is ready again.
+    /// Journal overhead and recovery time after a kill.
     Journal(Journal),
-    /// Every number to reach, in one run.
+    /// Measure all single-node performance goals in one run.
     Goals(Goals),
-    /// Every number that several nodes are to reach as one, loaded and killed.
+    /// Measure all cluster performance goals, under load and with node failures.
     Cluster(Cluster),
-    /// Memory of clients that do nothing, and what is left when they are gone.
+    /// Memory used by idle clients, and after they disconnect.
     Idle(Idle),
-    /// Nacos clients: changes, registrations, beats, memory, beside r-nacos where that is asked for.
+    /// Nacos clients: pushes, registrations, heartbeats and memory, optionally compared with
+    /// r-nacos.
     Nacos(Nacos),
-    /// A server to measure against; started by the scenarios.
+    /// Run a baseline server; started by the scenarios.
     #[command(hide = true)]
     Yardstick {
-        /// Which one.
+        /// The baseline server to run.
         kind: Kind,
     },
 }
 
-/// One change for many.
+/// Options of `fanout`.
 #[derive(Debug, Group)]
 pub(crate) struct Fanout {
-    /// Numbers of subscribers, each with a connection of its own.
+    /// Subscriber counts to measure; each subscriber has its own connection.
     #[arg(long, value_delimiter = ',', default_values_t = [100, 1_000, 9_000])]
     pub(crate) subscribers: Vec<usize>,
-    /// Published bytes.
+    /// Sizes of the published value, in bytes.
     #[arg(long, value_delimiter = ',', default_values_t = [128, 1 << 10, 64 << 10])]
     pub(crate) payload: Vec<usize>,
-    /// Changes per round; by default as many as make some 20,000 deliveries.
+    /// Changes per round; by default enough for about 20,000 deliveries.
     #[arg(long)]
     pub(crate) changes: Option<usize>,
 }
 
-/// Registrations per second.
+/// Options of `publish`.
 #[derive(Debug, Group)]
 pub(crate) struct Publish {
-    /// Connections, each with publishers of its own.
+    /// Number of connections, each with its own publishers.
     #[arg(long, default_value_t = 64)]
     pub(crate) connections: usize,
-    /// Registrations that each connection leaves unanswered.
+    /// Registrations in flight per connection.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 32])]
     pub(crate) outstanding: Vec<usize>,
-    /// Published bytes of each.
+    /// Size of each published value, in bytes.
     #[arg(long, default_value_t = TEXT_BYTES)]
     pub(crate) payload: usize,
-    /// Length of a round.
+    /// Duration of a round, in milliseconds.
     #[arg(long, default_value_t = 1_000)]
     pub(crate) round_ms: u64,
-    /// Lets one further connection subscribe to everything.
+    /// Add one connection that subscribes to every service.
     #[arg(long)]
     pub(crate) subscriber: bool,
-    /// Lets each connection publish to every service instead of to one of its own.
+    /// Publish to every service from each connection, instead of one service per connection.
     #[arg(long)]
     pub(crate) spread: bool,
 }
 
-/// Registrations at once.
+/// Options of `burst`.
 #[derive(Debug, Group)]
 pub(crate) struct Burst {
-    /// Connections.
+    /// Number of connections.
     #[arg(long, default_value_t = 64)]
     pub(crate) connections: usize,
-    /// Registrations of each.
+    /// Registrations per connection.
     #[arg(long, default_value_t = 1_000)]
     pub(crate) registrations: usize,
 }
 
-/// Clients that do nothing.
+/// Options of `idle`.
 #[derive(Debug, Group)]
 pub(crate) struct Idle {
-    /// Numbers of connections with one subscription each, growing.
+    /// Connection counts to measure, in ascending order; each connection has one subscription.
     #[arg(long, value_delimiter = ',', default_values_t = [1_000, 10_000])]
     pub(crate) connections: Vec<usize>,
-    /// Publishers, a thousand per connection.
+    /// Number of publishers, 1,000 per connection.
     #[arg(long, default_value_t = 0)]
     pub(crate) publishers: usize,
-    /// How long after the clients left the memory is read again.
+    /// Seconds between the clients disconnecting and the last memory reading.
     #[arg(long, default_value_t = 60)]
     pub(crate) after_s: u64,
-    /// How long the server is left alone before its memory or its CPU time is read.
+    /// Idle time before reading the server's memory or CPU time, in milliseconds.
     #[arg(long, default_value_t = 5_000)]
     pub(crate) rest_ms: u64,
 }
 
-/// Nacos clients.
+/// Options of `nacos`.
 #[derive(Debug, Group)]
 pub(crate) struct Nacos {
-    /// Subscribers of a change to many.
+    /// Number of subscribers in the fan-out.
     #[arg(long, default_value_t = 1_000)]
     pub(crate) subscribers: usize,
-    /// Published bytes of a change.
+    /// Size of the published value, in bytes.
     #[arg(long, default_value_t = 1 << 10)]
     pub(crate) payload: usize,
-    /// Connections that register or say that they live.
+    /// Number of connections that send registrations or heartbeats.
     #[arg(long, default_value_t = 64)]
     pub(crate) connections: usize,
-    /// Length of a round.
+    /// Duration of a round, in milliseconds.
     #[arg(long, default_value_t = 1_000)]
     pub(crate) round_ms: u64,
-    /// Clients that do nothing.
+    /// Number of idle clients.
     #[arg(long, default_value_t = 10_000)]
     pub(crate) idle: usize,
-    /// How long the server is left alone before its memory is read.
+    /// Idle time before reading the server's memory, in milliseconds.
     #[arg(long, default_value_t = 2_000)]
     pub(crate) rest_ms: u64,
-    /// Measures, too, how soon a client is gone that says nothing: that takes half a minute.
+    /// Also measure how soon an unresponsive client is removed (takes about 30 seconds).
     #[arg(long)]
     pub(crate) frozen: bool,
 }
 
-/// Those who follow by other means.
+/// Options of `followers`.
 #[derive(Debug, Group)]
 pub(crate) struct Followers {
-    /// Subscribers of a change to many.
+    /// Number of subscribers in the fan-out.
     #[arg(long, default_value_t = 1_000)]
     pub(crate) subscribers: usize,
-    /// Published bytes of a change.
+    /// Size of the published value, in bytes.
     #[arg(long, default_value_t = 128)]
     pub(crate) payload: usize,
-    /// Watchers that do nothing; one address may have 10,000, and the publisher is there.
+    /// Number of idle watchers; the limit is 10,000 connections per address, including the
+    /// publisher.
     #[arg(long, default_value_t = 9_900)]
     pub(crate) idle: usize,
-    /// How long the server is left alone before its memory is read.
+    /// Idle time before reading the server's memory, in milliseconds.
     #[arg(long, default_value_t = 2_000)]
     pub(crate) rest_ms: u64,
 }
 
-/// As much as one server is to hold.
+/// Options of `box`.
 #[derive(Debug, Group)]
 pub(crate) struct Full {
     /// Divide the full size by this number; 1 needs 16 GiB. The default is 8, or the largest size that fits this host.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=2_000))]
     pub(crate) part: Option<u16>,
-    /// How long the server rests before its memory is read: what is free goes back to the kernel within 10 s.
+    /// Idle time before reading the server's memory, in milliseconds; freed memory returns to the
+    /// kernel within 10 s.
     #[arg(long, default_value_t = 12_000)]
     pub(crate) rest_ms: u64,
 }
 
-/// Questions by DNS.
+/// Options of `dns`.
 #[derive(Debug, Group)]
 pub(crate) struct Dns {
-    /// Questions that are under way at a time.
+    /// Queries in flight.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 32, 128])]
     pub(crate) outstanding: Vec<usize>,
-    /// Providers of the service that is asked for.
+    /// Number of providers of the queried service.
     #[arg(long, default_value_t = 5)]
     pub(crate) providers: u8,
-    /// Length of a round.
+    /// Duration of a round, in milliseconds.
     #[arg(long, default_value_t = 1_000)]
     pub(crate) round_ms: u64,
 }
 
-/// Everyone comes at once.
+/// Options of `storm`.
 #[derive(Debug, Group)]
 pub(crate) struct Storm {
-    /// Clients: each connects, publishes once and subscribes twice.
+    /// Number of clients; each connects, publishes once and subscribes twice.
     #[arg(long, default_value_t = 8_000)]
     pub(crate) clients: usize,
-    /// Publishers of each service.
+    /// Publishers per service.
     #[arg(long, default_value_t = 20)]
     pub(crate) publishers: usize,
 }
 
-/// Changes at a fixed rate.
+/// Options of `churn`.
 #[derive(Debug, Group)]
 pub(crate) struct Churn {
-    /// Publishers of the service.
+    /// Number of publishers of the service.
     #[arg(long, default_value_t = 100)]
     pub(crate) publishers: usize,
-    /// Its subscribers.
+    /// Number of subscribers of the service.
     #[arg(long, default_value_t = 20)]
     pub(crate) subscribers: usize,
     /// Changes per second.
     #[arg(long, value_delimiter = ',', default_values_t = [100, 1_000])]
     pub(crate) rate: Vec<u64>,
-    /// How long each rate is kept up, all rounds together.
+    /// Total duration of all rounds at each rate, in seconds.
     #[arg(long, default_value_t = 5)]
     pub(crate) seconds: u64,
 }
 
-/// A day in the life.
+/// Options of `mixed`.
 #[derive(Debug, Group)]
 pub(crate) struct Mixed {
-    /// Clients, each with a publisher and a subscription, fifty to a service.
+    /// Number of clients, 50 per service, each with one publisher and one subscription.
     #[arg(long, default_value_t = 9_000)]
     pub(crate) clients: usize,
-    /// Clients per second that end and come back.
+    /// Client restarts per second.
     #[arg(long, default_value_t = 100)]
     pub(crate) deploys: usize,
-    /// How many of a hundred clients never read.
+    /// Percentage of clients that never read.
     #[arg(long, default_value_t = 1)]
     pub(crate) deaf_percent: usize,
-    /// How long the day is.
+    /// Duration of the run, in seconds.
     #[arg(long, default_value_t = 10)]
     pub(crate) seconds: u64,
 }
 
-/// Others while many are pushed to.
+/// Options of `neighbours`.
 #[derive(Debug, Group)]
 pub(crate) struct Neighbours {
-    /// Subscribers that are pushed to.
+    /// Number of subscribers in the fan-out.
     #[arg(long, default_value_t = 9_000)]
     pub(crate) subscribers: usize,
-    /// Published bytes.
+    /// Size of the published value, in bytes.
     #[arg(long, default_value_t = 1 << 10)]
     pub(crate) payload: usize,
-    /// Publishers of 1,700 bytes in a list that goes to 100 others as a whole with each change; none leaves that out.
+    /// Publishers of 1,700 bytes in a long list that is pushed to 100 subscribers on every change;
+    /// 0 skips this phase.
     #[arg(long, default_value_t = 10_000)]
     pub(crate) listed: usize,
-    /// Registrations per second of the others, and as many heartbeats.
+    /// Measured registrations per second; heartbeats are sent at the same rate.
     #[arg(long, default_value_t = 250)]
     pub(crate) rate: u32,
-    /// How long they are watched under load; before, a quarter of that without.
+    /// Duration under load, in milliseconds; a baseline of a quarter of this runs first.
     #[arg(long, default_value_t = 8_000)]
     pub(crate) load_ms: u64,
 }
 
-/// Pushes beside those who ask.
+/// Options of `curious`.
 #[derive(Debug, Group)]
 pub(crate) struct Curious {
-    /// Publishers that can be asked for.
+    /// Number of publishers that the queries list.
     #[arg(long, default_value_t = 300_000)]
     pub(crate) publishers: usize,
-    /// Services that they publish.
+    /// Number of services that the publishers are spread over.
     #[arg(long, default_value_t = 100_000)]
     pub(crate) services: usize,
-    /// Who lists all of them in a loop.
+    /// Number of HTTP clients that list everything in a loop.
     #[arg(long, default_value_t = 8)]
     pub(crate) askers: usize,
-    /// Lets them look at the first page of the console instead, each once a second.
+    /// Load the console's front page once a second per HTTP client, instead of listing everything.
     #[arg(long)]
     pub(crate) console: bool,
     /// Changes per second, each pushed to one subscriber.
     #[arg(long, default_value_t = 250)]
     pub(crate) rate: u32,
-    /// How long they are watched while others ask; before, a quarter of that without.
+    /// Duration with queries, in milliseconds; a baseline of a quarter of this runs first.
     #[arg(long, default_value_t = 8_000)]
     pub(crate) load_ms: u64,
 }
 
-/// Beside subscribers that never read.
+/// Options of `deaf`.
 #[derive(Debug, Group)]
 pub(crate) struct Deaf {
-    /// All subscribers.
+    /// Total number of subscribers.
     #[arg(long, default_value_t = 1_000)]
     pub(crate) subscribers: usize,
-    /// How many of a hundred never read.
+    /// Percentage of subscribers that never read.
     #[arg(long, default_value_t = 1)]
     pub(crate) deaf_percent: usize,
-    /// Published bytes.
+    /// Size of the published value, in bytes.
     #[arg(long, default_value_t = 1 << 10)]
     pub(crate) payload: usize,
     /// Changes per round.
@@ -308,84 +313,87 @@ pub(crate) struct Deaf {
     pub(crate) changes: usize,
 }
 
-/// Two cores beside one.
+/// Options of `cores`.
 #[derive(Debug, Group)]
 pub(crate) struct Cores {
-    /// Connections that register.
+    /// Number of connections that register.
     #[arg(long, default_value_t = 64)]
     pub(crate) connections: usize,
-    /// Registrations that each leaves unanswered.
+    /// Registrations in flight per connection.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 32])]
     pub(crate) outstanding: Vec<usize>,
-    /// Subscribers that are pushed to.
+    /// Number of subscribers in the fan-out.
     #[arg(long, default_value_t = 1_000)]
     pub(crate) subscribers: usize,
-    /// Published bytes.
+    /// Size of the published value, in bytes.
     #[arg(long, default_value_t = 1 << 10)]
     pub(crate) payload: usize,
-    /// Length of a round of registrations.
+    /// Duration of a registration round, in milliseconds.
     #[arg(long, default_value_t = 200)]
     pub(crate) round_ms: u64,
 }
 
-/// Two cores on two CPUs.
+/// Options of `apart`.
 #[derive(Debug, Group)]
 pub(crate) struct Apart {
-    /// Connections that register, half of them from each of two threads.
+    /// Number of connections that register, split between two threads.
     #[arg(long, default_value_t = 64)]
     pub(crate) connections: usize,
-    /// Registrations that each leaves unanswered.
+    /// Registrations in flight per connection.
     #[arg(long, default_value_t = 32)]
     pub(crate) outstanding: usize,
-    /// Length of a round.
+    /// Duration of a round, in milliseconds.
     #[arg(long, default_value_t = 1_000)]
     pub(crate) round_ms: u64,
 }
 
-/// The journal.
+/// Options of `journal`.
 #[derive(Debug, Group)]
 pub(crate) struct Journal {
-    /// Connections that register.
+    /// Number of connections that register.
     #[arg(long, default_value_t = 64)]
     pub(crate) connections: usize,
-    /// Length of a round of registrations.
+    /// Duration of a registration round, in milliseconds.
     #[arg(long, default_value_t = 1_000)]
     pub(crate) round_ms: u64,
-    /// Subscribers of a change to many.
+    /// Number of subscribers in the fan-out.
     #[arg(long, default_value_t = 1_000)]
     pub(crate) subscribers: usize,
-    /// Published bytes of a change.
+    /// Size of the published value, in bytes.
     #[arg(long, default_value_t = 1 << 10)]
     pub(crate) payload: usize,
-    /// Publishers of the server that is killed.
+    /// Number of publishers on the server that is killed.
     #[arg(long, default_value_t = 100_000)]
     pub(crate) publishers: usize,
 }
 
-/// All numbers.
+/// Options of `goals`.
 #[derive(Debug, Group)]
 pub(crate) struct Goals {
-    /// Everything far smaller: shows that every number can be measured, not what it is.
+    /// Use much smaller sizes: checks that every goal can be measured, but the results are not
+    /// meaningful.
     #[arg(long)]
     pub(crate) short: bool,
 }
 
-/// All numbers of several nodes.
+/// Options of `cluster`.
 #[derive(Debug, Group)]
 pub(crate) struct Cluster {
-    /// Everything far smaller: shows that every number can be measured, not what it is.
+    /// Use much smaller sizes: checks that every goal can be measured, but the results are not
+    /// meaningful.
     #[arg(long)]
     pub(crate) short: bool,
-    /// Only the steps whose names contain one of these; the numbers of others are missing.
+    /// Run only the steps whose name contains one of these strings; other goals are reported as
+    /// missing.
     #[arg(long, value_name = "TEXT")]
     pub(crate) only: Vec<String>,
-    /// How long the nodes are under full load while elections are counted; 600 is what the number means.
+    /// Seconds of full load while elections are counted; the goal is defined for 600.
     #[arg(long, default_value_t = 30)]
     pub(crate) load_s: u64,
-    /// How long no meta node lives; 600 is what the number means.
+    /// Seconds without any meta node; the goal is defined for 600.
     #[arg(long, default_value_t = 30)]
     pub(crate) leaderless_s: u64,
-    /// How often all nodes are killed.
+    /// Number of times that all nodes are killed.
     #[arg(long, default_value_t = 20)]
     pub(crate) restarts: usize,
 }

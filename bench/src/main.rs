@@ -1,8 +1,8 @@
-//! The load generator: starts a server or takes one that runs, speaks the real client protocol to it over real sockets, and reports what
-//! an operator can trust.
+//! The load generator. It starts a server or uses a running one, drives it with the real client
+//! protocol over real sockets, and reports the results.
 //!
-//! The server has one CPU and the clients another. What is compared is measured in turns within one run, and a result that cannot be
-//! trusted ends the program with an error.
+//! The server and the clients run on separate CPUs. Compared servers are measured in alternating
+//! rounds of one run. The program exits with an error if a result is unreliable.
 
 mod args;
 mod harness;
@@ -34,7 +34,7 @@ fn main() -> ExitCode {
     exit(measure(&args))
 }
 
-/// Runs a scenario and reports; whether its result can be trusted.
+/// Runs a scenario and writes the report. Returns whether the result is valid.
 fn measure(args: &Args) -> io::Result<bool> {
     harness::interrupt::listen()?;
     let roster = Roster::of(args)?;
@@ -48,7 +48,7 @@ fn measure(args: &Args) -> io::Result<bool> {
     harness::host::warn(seats, &mut report);
     let steal = Steal::now();
     if let Err(error) = run(&args.scenario, common, seats, &mut report) {
-        // What was measured before is still worth a look, but never a result.
+        // Partial measurements are still reported, but marked invalid.
         report.problem(format!("the run ended early: {error}"));
     }
     roster.tell(&mut report);

@@ -1,5 +1,5 @@
-//! How the clients of each server speak, so that one loop can measure them all: what a subscriber says, what a publisher says, and what of
-//! all they hear is a delivery.
+//! Client protocols of all measured servers behind one trait, so that the same loop can measure
+//! each of them.
 
 mod bolt;
 mod etcd;
@@ -15,30 +15,33 @@ use std::io::{self, ErrorKind};
 
 use crate::harness::kind::Kind;
 
-/// The connection of the publisher; subscribers have those from 1.
+/// The index of the publisher's connection. Subscribers are numbered from 1.
 pub(crate) const PUBLISHER: usize = 0;
 
-/// The clients of one server: a publisher and its subscribers, each on a connection of its own.
+/// The client protocol of one server, for a publisher and its subscribers, each on its own
+/// connection.
 pub(crate) trait Dialect {
-    /// Appends what the publisher says before all else.
+    /// Appends the publisher's handshake.
     fn greet(&mut self, _out: &mut Vec<u8>) {}
 
-    /// Appends what a subscriber says first.
+    /// Appends a subscriber's handshake and subscription.
     fn subscribe(&mut self, subscriber: usize, out: &mut Vec<u8>);
 
-    /// Appends what publishes this text, and expects every subscriber to be shown it from here on. Changes are numbered from 1.
+    /// Appends a request that publishes `text`, which every subscriber is then expected to receive.
+    /// Changes are numbered from 1.
     fn publish(&mut self, change: u64, text: &str, out: &mut Vec<u8>);
 
-    /// Appends a question whose answer tells that the server is done with all that the publisher said before.
+    /// Appends a ping, whose response shows that the server has processed the publisher's earlier
+    /// requests.
     fn ping(&mut self, out: &mut Vec<u8>);
 
-    /// Whether the server ends connections on which nobody pings.
+    /// Whether the server closes connections that do not ping.
     fn must_ping(&self) -> bool {
         false
     }
 
-    /// Takes the first message of these bytes, if it is complete, and tells its length. What is appended to `out` is sent on the same
-    /// connection.
+    /// Parses the first message in `bytes`, if it is complete, and returns its meaning and length.
+    /// Bytes appended to `out` are sent on the same connection.
     fn next(
         &mut self,
         connection: usize,
@@ -47,25 +50,25 @@ pub(crate) trait Dialect {
     ) -> io::Result<Option<(Heard, usize)>>;
 }
 
-/// What a message means to those who measure.
+/// The meaning of a received message for the measurement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Heard {
     /// Nothing to count.
     Nothing,
-    /// The subscription stands, and showed the subscriber this version; zero if there was nothing to show.
+    /// The subscription is active, with this initial version, or zero if there is no value yet.
     Ready(i64),
-    /// The subscriber has the complete text of the newest change, under this version.
+    /// The subscriber received the complete value of the latest change, with this version.
     Value(i64),
-    /// The answer to a ping.
+    /// The response to a ping.
     Pong,
-    /// What nobody should have heard: another text, an error.
+    /// An unexpected message, such as a wrong value or an error.
     Wrong,
 }
 
-/// Instances of a service that the product's Nacos clients follow.
+/// The number of instances in the service that Rollcall's Nacos clients subscribe to.
 const INSTANCES: usize = 10;
 
-/// How the clients of this server speak.
+/// Returns the client protocol for a server.
 pub(crate) fn dialect(kind: Kind, subscribers: usize) -> Box<dyn Dialect> {
     match kind {
         Kind::Redis => Box::new(redis::Redis::default()),
@@ -79,7 +82,7 @@ pub(crate) fn dialect(kind: Kind, subscribers: usize) -> Box<dyn Dialect> {
     }
 }
 
-/// The text of the newest change, where messages carry it as it is.
+/// The latest published value, for protocols that carry it verbatim.
 #[derive(Debug, Default)]
 struct Newest {
     change: i64,
@@ -102,14 +105,14 @@ impl Newest {
     }
 }
 
-/// The line that bytes begin with, if it is complete, without its end, and its length with it.
+/// Returns the first complete line without its terminator, and its length including the terminator.
 fn first_line(bytes: &[u8]) -> Option<(&[u8], usize)> {
     let end = bytes.iter().position(|&byte| byte == b'\n')?;
     let line = &bytes[..end];
     Some((line.strip_suffix(b"\r").unwrap_or(line), end + 1))
 }
 
-/// A number in decimal digits.
+/// Parses a decimal number.
 fn number(digits: &[u8]) -> io::Result<usize> {
     let text = std::str::from_utf8(digits).ok();
     text.and_then(|text| text.parse().ok()).ok_or_else(|| {

@@ -1,4 +1,4 @@
-//! What a run found: tables for people, the same as JSON for programs, a page to show, and whether it can be trusted.
+//! The results of a run and their validity, as text tables, JSON and an HTML page.
 
 mod figures;
 mod glossary;
@@ -19,22 +19,22 @@ pub(crate) use goal::{Bound, Goal, Measured};
 pub(crate) use plot::{Moments, Plot, Series};
 use table::Table;
 
-/// Everything a run found.
+/// All results of a run.
 #[derive(Debug)]
 pub(crate) struct Report {
     environment: Json,
     headlines: Vec<Headline>,
     goals: Vec<Goal>,
     chapters: Vec<Chapter>,
-    /// Why the result cannot be trusted.
+    /// Reasons why the result is invalid.
     problems: Vec<String>,
-    /// What a reader should know, though it does not spoil the result.
+    /// Remarks that do not invalidate the result.
     notes: Vec<String>,
-    /// Whether only the server's conduct is judged, not the figures.
+    /// Whether only correctness is checked, not the reliability of the measurements.
     checks_only: bool,
 }
 
-/// A figure that a reader should see first.
+/// A key figure, shown at the top of the page.
 #[derive(Debug)]
 struct Headline {
     figure: String,
@@ -42,7 +42,7 @@ struct Headline {
     beside: String,
 }
 
-/// What belongs to one question.
+/// One table with its plots.
 #[derive(Debug)]
 struct Chapter {
     title: String,
@@ -51,7 +51,7 @@ struct Chapter {
 }
 
 impl Report {
-    /// Nothing found yet, on this host.
+    /// Creates an empty report.
     pub(crate) fn new(environment: Json, checks_only: bool) -> Self {
         Self {
             environment,
@@ -64,7 +64,7 @@ impl Report {
         }
     }
 
-    /// Adds a row of named figures to the table of this title.
+    /// Adds a row to the table with this title.
     pub(crate) fn row(&mut self, title: &str, figures: Json) {
         let Json::Object(row) = figures else {
             unreachable!("rows are objects: {figures}")
@@ -72,14 +72,14 @@ impl Report {
         self.chapter(title).table.rows.push(row);
     }
 
-    /// Adds a plot beside the table of this title; one without a line is left out.
+    /// Adds a plot to the section with this title. Empty plots are skipped.
     pub(crate) fn plot(&mut self, title: &str, plot: Plot) {
         if !plot.is_empty() {
             self.chapter(title).plots.push(plot);
         }
     }
 
-    /// Puts a figure where a reader sees it first, with what it stands beside.
+    /// Adds a key figure with its description and a comparison.
     pub(crate) fn headline(&mut self, figure: String, what: String, beside: String) {
         self.headlines.push(Headline {
             figure,
@@ -88,18 +88,19 @@ impl Report {
         });
     }
 
-    /// Adds a number to reach, and what was reached.
+    /// Adds a performance goal with its result.
     pub(crate) fn goal(&mut self, goal: Goal) {
         self.goals.push(goal);
     }
 
-    /// Says why the result cannot be trusted: the server did wrong.
+    /// Marks the result as invalid, for example because the server misbehaved.
     pub(crate) fn problem(&mut self, problem: String) {
         eprintln!("invalid: {problem}");
         self.problems.push(problem);
     }
 
-    /// Says why the figures cannot be trusted, though the server did right.
+    /// Marks the measurements as unreliable although the server behaved correctly. With `--check`,
+    /// this is only a note.
     pub(crate) fn doubt(&mut self, doubt: String) {
         if self.checks_only {
             self.note(doubt);
@@ -108,7 +109,7 @@ impl Report {
         }
     }
 
-    /// Says what a reader should know.
+    /// Adds a note, unless it is already present.
     pub(crate) fn note(&mut self, note: String) {
         if !self.notes.contains(&note) {
             eprintln!("note: {note}");
@@ -116,22 +117,22 @@ impl Report {
         }
     }
 
-    /// Adds what is only known at the end.
+    /// Adds an environment entry that is known only at the end of the run.
     pub(crate) fn fact(&mut self, name: &str, fact: Json) {
         self.environment[name] = fact;
     }
 
-    /// Whether nothing speaks against the result.
+    /// Whether no problem was recorded.
     pub(crate) fn is_valid(&self) -> bool {
         self.problems.is_empty()
     }
 
-    /// A figure of the last row in the table of this title that has these values.
+    /// Returns column `name` of the last row that matches `of` in the table with this title.
     pub(crate) fn figure(&self, title: &str, of: &[(&str, Json)], name: &str) -> Option<f64> {
         self.figures(title, of, name).pop()
     }
 
-    /// A figure of all such rows.
+    /// Returns column `name` of all matching rows.
     pub(crate) fn figures(&self, title: &str, of: &[(&str, Json)], name: &str) -> Vec<f64> {
         let chapters = self.chapters.iter();
         let rows = chapters
@@ -160,7 +161,7 @@ impl Report {
         &mut self.chapters[place]
     }
 
-    /// Prints everything for people.
+    /// Prints the report as text.
     pub(crate) fn print(&self) {
         if let Json::Object(facts) = &self.environment {
             facts
@@ -188,7 +189,7 @@ impl Report {
         Table { rows }
     }
 
-    /// Writes everything for programs.
+    /// Writes the report as JSON.
     pub(crate) fn write_json(&self, path: &Path) -> io::Result<()> {
         let tables: Map<_, _> = self
             .chapters
@@ -206,7 +207,7 @@ impl Report {
         fs::write(path, format!("{all:#}\n"))
     }
 
-    /// Writes everything as one page that needs nothing else.
+    /// Writes the report as a self-contained HTML page.
     pub(crate) fn write_html(&self, path: &Path) -> io::Result<()> {
         fs::write(path, page::page(self))
     }

@@ -1,4 +1,5 @@
-//! Servers that do only what must be done, to measure the real one against: raw io_uring, one thread, no registry.
+//! Baseline servers that do only the unavoidable work, for comparison with Rollcall: raw io_uring,
+//! one thread, no registry.
 
 mod echo;
 mod floor;
@@ -10,7 +11,7 @@ use std::net::{Ipv4Addr, TcpListener};
 
 use crate::harness::kind::Kind;
 
-/// Runs a yardstick until it is ended. Speaks of its port as the product does.
+/// Runs a baseline server until it is killed. It logs its address in the same format as Rollcall.
 pub(crate) fn run(kind: Kind) -> io::Result<()> {
     if kind == Kind::Echo {
         return echo::serve();

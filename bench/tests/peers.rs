@@ -1,5 +1,5 @@
-//! Servers of others in a fan-out small enough to take seconds: every subscriber has the complete text of every
-//! change, or the load generator ends with an error.
+//! Runs a small fan-out against third-party servers. The load generator fails unless every
+//! subscriber receives the complete value of every change.
 
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::process::Command;
 
 use serde_json::Value as Json;
 
-/// Those that continuous integration installs: small, and started in no time.
+/// The servers that CI installs, because they are small and start quickly.
 const SMALL: [&str; 2] = ["redis", "nats"];
 
 #[test]
@@ -30,7 +30,7 @@ fn a_peer_is_measured_like_the_server() {
 #[test]
 fn a_peer_that_is_not_installed_is_named_and_left_out() {
     let tools = tempfile::tempdir().expect("a temporary directory");
-    // Enough for the script itself, and nothing that could find a package.
+    // Provide only the tools that the script needs, so that it cannot find the server.
     for tool in ["bash", "dirname"] {
         let found = ["/usr/bin", "/bin"].map(|folder| Path::new(folder).join(tool));
         let found = found.iter().find(|path| path.exists());
@@ -60,7 +60,7 @@ fn a_scenario_names_the_servers_it_can_measure() {
     );
 }
 
-/// A fan-out of a yardstick and these servers.
+/// Builds a fan-out command that compares a baseline with the given servers.
 fn fanout(peers: &str) -> Command {
     let mut command = bench();
     command.args(["fanout", "--spawn", "floor", "--vs", peers]);
@@ -73,7 +73,7 @@ fn bench() -> Command {
     Command::new(env!("CARGO_BIN_EXE_rollcall-bench"))
 }
 
-/// What a run that must succeed wrote.
+/// Runs a command that must succeed and returns its JSON report.
 fn result(command: &mut Command) -> Json {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let json = folder.path().join("result.json");

@@ -1,6 +1,7 @@
-//! Every scenario, small enough to take seconds: what is checked is that the server does right, not how fast it is.
+//! Runs every scenario at a small size, to check the server's correctness and not its speed.
 //!
-//! The load generator ends with an error when a push was wrong or lost, a registration was refused, or a connection was cut.
+//! The load generator fails if a push is wrong or lost, a registration is refused, or a connection
+//! is closed.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -104,7 +105,7 @@ fn a_full_server_tells_what_its_memory_is_for_and_loses_nobody_by_a_kill() {
         .expect("rows");
     let empty = kinds.iter().filter(|row| row["mib"].as_f64() <= Some(0.0));
     let empty: Vec<_> = empty.map(|row| &row["kind"]).collect();
-    // Nobody leaves while the server is filled.
+    // No client disconnects while the server is filled.
     assert_eq!(empty, ["removals"], "{kinds:?}");
     assert!(tables["box: killed, and started again"][0]["publishers"].as_u64() >= Some(5_000));
 }
@@ -408,7 +409,7 @@ fn a_run_that_cannot_be_finished_is_no_result() {
     );
 }
 
-/// The rows of the one table that a scenario reports.
+/// Runs a scenario and returns the rows of its only table.
 fn run(arguments: &[&str]) -> Vec<Json> {
     let result = result(arguments);
     let tables = result["results"].as_object().expect("tables by name");
@@ -420,7 +421,7 @@ fn run(arguments: &[&str]) -> Vec<Json> {
     rows.clone()
 }
 
-/// What a run says to programs; what it says to people is looked at too.
+/// Runs a scenario, checks its HTML page and returns its JSON report.
 fn result(arguments: &[&str]) -> Json {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let json = folder.path().join("result.json");
@@ -453,7 +454,8 @@ fn result(arguments: &[&str]) -> Json {
     result
 }
 
-/// The server, built once with the profile of this test, so that the tests do not wait for each other's cargo.
+/// Builds the server once with this test's profile, so that tests do not wait for each other's
+/// cargo lock.
 fn binary() -> &'static PathBuf {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
     BINARY.get_or_init(|| {

@@ -1,4 +1,5 @@
-//! Which servers a run measures: those asked for, less those that are not installed, which the report names.
+//! Selects the servers of a run: those requested, minus those not installed, which the report
+//! lists.
 
 use std::io;
 
@@ -14,14 +15,15 @@ use crate::report::Report;
 /// The servers of a run.
 #[derive(Debug)]
 pub(crate) struct Roster {
-    /// What was asked for, with those servers only that are there.
+    /// The common options, with only the installed servers in `vs`.
     pub(crate) common: Common,
-    /// Servers of others, each with its version or why it is missing.
+    /// Third-party servers, each with its version or the reason it is missing.
     peers: Vec<(Kind, Result<String, String>)>,
 }
 
 impl Roster {
-    /// Looks for every server that was asked for; an error if the scenario cannot measure one, or if the first is missing.
+    /// Checks every requested server. Fails if the scenario cannot measure one of them, or if the
+    /// first is not installed.
     pub(crate) fn of(args: &Args) -> io::Result<Self> {
         let mut common = args.common.clone();
         let first = common.target.is_none().then_some(common.spawn);
@@ -47,7 +49,7 @@ impl Roster {
         Ok(Self { common, peers })
     }
 
-    /// Says which servers of others there are, what they promise, and which are missing.
+    /// Reports each third-party server: its version, its guarantees and whether it is installed.
     pub(crate) fn tell(&self, report: &mut Report) {
         for (kind, found) in &self.peers {
             let version = match found {

@@ -1,6 +1,8 @@
-//! Many clients on one thread: sockets, an epoll, and nothing that costs more than the kernel does.
+//! A single-threaded epoll loop for many client connections, with minimal overhead on top of the
+//! system calls.
 //!
-//! Every server is measured through this loop, so that what the load generator costs is the same for all of them.
+//! Every server is measured through this loop, so the load generator's cost is the same for all of
+//! them.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::mem::MaybeUninit;
@@ -19,33 +21,34 @@ use crate::harness::network::Visit;
 use crate::harness::tls::Sealed;
 use crate::harness::wire;
 
-/// Bytes taken from a socket at a time.
+/// Bytes read from a socket at a time.
 const READ_BYTES: usize = 256 << 10;
-/// Sockets looked at between two calls to the kernel.
+/// The maximum number of events per `epoll_wait`.
 const EVENTS: usize = 512;
-/// What is said of a socket: once for all that came, since saying it again until it is read costs a look at each socket more.
+/// Read interest. It is edge-triggered because level triggering costs an extra check of each
+/// socket.
 const READS: EventFlags = EventFlags::IN
     .union(EventFlags::RDHUP)
     .union(EventFlags::ET);
-/// Connections from one source address: well below the number of its ports.
+/// Connections per source address, well below the number of available ports.
 const CONNECTIONS_PER_SOURCE: usize = 10_000;
 
-/// What is done with the bytes that come, whatever protocol they are of.
+/// Handles received bytes, for any protocol.
 pub(crate) trait Receives {
-    /// Bytes came, behind those that were left over last time; answers how many it took. What is appended to `out` is sent on the same
-    /// connection.
+    /// Handles new bytes, preceded by those left over from the last call, and returns how many were
+    /// consumed. Bytes appended to `out` are sent on the same connection.
     fn receive(&mut self, connection: usize, bytes: &[u8], out: &mut Vec<u8>) -> io::Result<usize>;
 
-    /// The server ended a connection.
+    /// Called when the server closes a connection.
     fn closed(&mut self, connection: usize);
 }
 
-/// What is done with what clients of our own protocol hear.
+/// Handles received Bolt frames.
 pub(crate) trait Hears {
-    /// A frame came. What is appended to `out` is sent on the same connection.
+    /// Handles one frame. Bytes appended to `out` are sent on the same connection.
     fn frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>);
 
-    /// The server ended a connection.
+    /// Called when the server closes a connection.
     fn closed(&mut self, connection: usize);
 }
 
@@ -64,7 +67,7 @@ impl<H: Hears> Receives for H {
     }
 }
 
-/// The frame that bytes begin with, if it is complete, and its length.
+/// Returns the first frame in `bytes` and its length, if it is complete.
 pub(crate) fn first_frame(bytes: &[u8]) -> io::Result<Option<(Frame<'_>, usize)>> {
     if bytes.is_empty() {
         return Ok(None);
@@ -72,7 +75,7 @@ pub(crate) fn first_frame(bytes: &[u8]) -> io::Result<Option<(Frame<'_>, usize)>
     match decode(bytes) {
         Ok(Decoded::Frame { frame, len }) => Ok(Some((frame, len))),
         Ok(Decoded::Incomplete { .. }) => Ok(None),
-        // Only lists are longer than what a server takes.
+        // Only pushed lists exceed the frame size that a server accepts.
         Err(FrameError::TooLarge { bytes: len, .. }) => {
             let whole = bytes.get(..len);
             Ok(whole.map(|whole| (wire::push_of_a_long_list(whole), len)))
@@ -81,14 +84,14 @@ pub(crate) fn first_frame(bytes: &[u8]) -> io::Result<Option<(Frame<'_>, usize)>
     }
 }
 
-/// Where clients connect.
+/// The endpoint that clients connect to.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Address {
-    /// The server's.
+    /// The server's socket address.
     pub(crate) socket: SocketAddr,
-    /// The server's process, where it has a network of its own.
+    /// The server's process id, if it runs in its own network namespace.
     pub(crate) network_of: Option<u32>,
-    /// Whether TLS is spoken there.
+    /// Whether the endpoint uses TLS.
     pub(crate) speaks_tls: bool,
 }
 
@@ -108,7 +111,7 @@ pub(crate) struct Clients {
     connections: Vec<Connection>,
     buffer: Vec<u8>,
     out: Vec<u8>,
-    /// What came, without its TLS.
+    /// Scratch buffer for decrypted input.
     text: Vec<u8>,
     source: Ipv4Addr,
 }
@@ -116,14 +119,14 @@ pub(crate) struct Clients {
 struct Connection {
     stream: Option<TcpStream>,
     tls: Option<Sealed>,
-    /// The begin of a frame whose end has not come.
+    /// The start of an incomplete frame.
     partial: Vec<u8>,
-    /// What the kernel had no room for.
+    /// Bytes that did not fit in the socket's send buffer.
     unsent: Vec<u8>,
 }
 
 impl Clients {
-    /// No connection yet, and a source address of their own.
+    /// Creates an empty set of connections with its own source address.
     pub(crate) fn new() -> io::Result<Self> {
         Ok(Self {
             epoll: epoll::create(CreateFlags::CLOEXEC)?,
@@ -135,7 +138,7 @@ impl Clients {
         })
     }
 
-    /// Opens further connections; they have these numbers.
+    /// Opens `count` more connections and returns their indexes.
     pub(crate) fn connect(&mut self, server: Address, count: usize) -> io::Result<Range<usize>> {
         let _there = server.network_of.map(Visit::to).transpose()?;
         let first = self.connections.len();
@@ -155,13 +158,13 @@ impl Clients {
         Ok(first..first + count)
     }
 
-    /// The addresses by which the server knows them.
+    /// Returns the local addresses, by which the server identifies the connections.
     pub(crate) fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
         let streams = self.connections.iter().filter_map(|at| at.stream.as_ref());
         streams.filter_map(|stream| stream.local_addr().ok())
     }
 
-    /// Sends bytes, or keeps what the kernel has no room for until it has.
+    /// Sends bytes, and buffers what the socket does not accept until it is writable.
     pub(crate) fn send(&mut self, connection: usize, bytes: &[u8]) -> io::Result<()> {
         match &mut self.connections[connection].tls {
             None => self.send_as_it_is(connection, bytes),
@@ -184,7 +187,7 @@ impl Clients {
         let sent = match stream.write(bytes) {
             Ok(sent) => sent,
             Err(error) if error.kind() == ErrorKind::WouldBlock => 0,
-            // The next read tells that the connection is over.
+            // The next read reports the closed connection.
             Err(error) if is_end(&error) => return Ok(()),
             Err(error) => return Err(error),
         };
@@ -200,12 +203,12 @@ impl Clients {
         Ok(())
     }
 
-    /// Ends a connection from this side.
+    /// Closes a connection from the client side.
     pub(crate) fn close(&mut self, connection: usize) {
         self.connections[connection].stream = None;
     }
 
-    /// Stops or resumes to read from a connection.
+    /// Pauses or resumes reading from a connection.
     pub(crate) fn read(&mut self, connection: usize, on: bool) -> io::Result<()> {
         let flags = if on { READS } else { EventFlags::empty() };
         let stream = self.connections[connection].stream.as_ref();
@@ -214,7 +217,8 @@ impl Clients {
         })
     }
 
-    /// Hears what came, and waits for it so long if nothing did; answers on how many connections something happened.
+    /// Handles ready connections, waiting up to `wait` if there are none. Returns the number of
+    /// connections with events.
     pub(crate) fn poll(&mut self, wait: Duration, hears: &mut impl Receives) -> io::Result<usize> {
         interrupt::check()?;
         let mut events = [const { MaybeUninit::<Event>::uninit() }; EVENTS];
@@ -240,7 +244,7 @@ impl Clients {
         Ok(events.len())
     }
 
-    /// Polls until `done` says so; false if that took longer than `within`.
+    /// Polls until `done` returns true. Returns false if that takes longer than `within`.
     pub(crate) fn poll_until<H: Receives>(
         &mut self,
         within: Duration,
@@ -258,7 +262,7 @@ impl Clients {
         Ok(true)
     }
 
-    /// Hears what is still under way, until nothing came for so long; not longer than `within`.
+    /// Handles input until none has arrived for `quiet`, but for no longer than `within`.
     pub(crate) fn settle<H: Receives>(
         &mut self,
         quiet: Duration,
@@ -284,7 +288,8 @@ impl Clients {
         self.send_as_it_is(connection, &rest)
     }
 
-    /// Reads once; whether there may be more. All that was there is read when the buffer was not filled, unless the end lies behind it.
+    /// Reads once and returns whether more may be available. A short read has drained the socket,
+    /// unless the end of the stream follows.
     fn hear(
         &mut self,
         connection: usize,
@@ -338,14 +343,15 @@ impl Clients {
     }
 }
 
-/// A loopback address that no other set of clients of this process uses, and that other processes hardly use: ports in TIME_WAIT of one
-/// run never meet those of the next.
+/// Returns a loopback address that is unique in this process and unlikely to be used by others, so
+/// that a run never collides with the TIME_WAIT ports of an earlier one.
 fn fresh_source() -> Ipv4Addr {
     static NEXT: AtomicU8 = AtomicU8::new(1);
     loopback(NEXT.fetch_add(1, Ordering::Relaxed).clamp(1, 254))
 }
 
-/// A loopback address that other processes hardly use.
+/// Returns a loopback address derived from the process id, which other processes are unlikely to
+/// use.
 pub(crate) fn loopback(last: u8) -> Ipv4Addr {
     let process = std::process::id() % (250 * 250);
     let [.., high, low] = process.to_be_bytes();

@@ -1,4 +1,5 @@
-//! Clients that behave: they acknowledge every push and remember what they were told, but expect nothing in particular.
+//! Well-behaved clients that acknowledge every push and count what they receive, without checking
+//! its content.
 
 use std::io;
 use std::time::Duration;
@@ -9,24 +10,24 @@ use rollcall_core::protocol::sofa::{RegisterResponse, received_data};
 use crate::harness::clients::{Clients, Hears};
 use crate::harness::wire;
 
-/// Connections that send their registrations at once before anyone waits for an answer.
+/// Connections that send their registrations before the responses are awaited.
 const BATCH: usize = 500;
-/// How long a batch may take.
+/// The time limit for one batch.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What many clients were told together.
+/// Counters of what a group of clients has received.
 #[derive(Debug)]
 pub(crate) struct Crowd {
     acknowledgement: Vec<u8>,
-    /// Registrations that were taken.
+    /// Accepted registrations.
     pub(crate) taken: usize,
-    /// Registrations that were not.
+    /// Refused registrations.
     pub(crate) refused: usize,
-    /// Pushes that came.
+    /// Pushes received.
     pub(crate) pushes: usize,
-    /// Answers to heartbeats.
+    /// Heartbeat responses received.
     pub(crate) heartbeats: usize,
-    /// Connections that the server ended.
+    /// Connections closed by the server.
     pub(crate) closed: usize,
 }
 
@@ -44,8 +45,8 @@ impl Default for Crowd {
 }
 
 impl Crowd {
-    /// Sends the frames that `write` makes for each connection, in batches, and waits until every registration is answered and every
-    /// `pushes_each` pushes came.
+    /// Sends the frames that `write` produces for each connection, in batches. Waits for every
+    /// response and for `pushes_each` pushes per connection.
     pub(crate) fn register(
         &mut self,
         clients: &mut Clients,
@@ -78,7 +79,7 @@ impl Crowd {
         Ok(())
     }
 
-    /// What the server did wrong, if anything.
+    /// Describes the server's misbehavior, if any.
     pub(crate) fn problem(&self) -> Option<String> {
         let Self {
             refused, closed, ..
@@ -108,7 +109,7 @@ impl Hears for Crowd {
     }
 }
 
-/// Whether an answer says that the registration holds.
+/// Whether a response accepts the registration.
 pub(crate) fn is_taken(frame: &Frame<'_>) -> bool {
     RegisterResponse::decode(frame.content).is_ok_and(|answer| answer.success && !answer.refused)
 }

@@ -1,5 +1,5 @@
-//! The machine under the measurement: which CPU serves which side, how we rank among other programs, and what a reader must know to
-//! judge a result.
+//! Host setup: CPU pinning, scheduling priority, and the environment details needed to judge a
+//! result.
 
 use std::fs;
 use std::io;
@@ -13,23 +13,24 @@ use serde_json::{Value as Json, json};
 
 use crate::report::Report;
 
-/// How strongly a run asks to be preferred over other programs; everything between it and -20 stays for the kernel's own.
+/// The nice value of a run. Values from here to -20 are left to kernel threads.
 const NICE: i32 = -10;
-/// Enough for several servers with 10,000 clients each; more than a user may usually have, so only root gets them.
+/// Enough for several servers with 10,000 clients each. This exceeds the usual hard limit, so only
+/// root gets it.
 const DESCRIPTORS: u64 = 100_000;
 
-/// Where the two sides run.
+/// The CPUs assigned to the server and to the load generator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Seats {
     /// The server's CPU.
     pub(crate) server: usize,
-    /// A second one of the server, where two cores are measured on a CPU each.
+    /// A second CPU for the server, used when two cores run on separate CPUs.
     second: Option<usize>,
-    /// The load generator's.
+    /// The load generator's CPU.
     pub(crate) client: usize,
-    /// Two for each side, where there are as many.
+    /// Two CPUs for each side, if the host has at least four.
     pub(crate) apart: Option<Apart>,
-    /// All that this process may use.
+    /// The number of CPUs available to this process.
     pub(crate) cpus: usize,
 }
 
@@ -42,7 +43,8 @@ pub(crate) struct Apart {
 }
 
 impl Seats {
-    /// The first two CPUs this process may use; one for both sides where there is only one.
+    /// Picks the first two CPUs available to this process. Both sides share the CPU if there is
+    /// only one.
     pub(crate) fn of_this_host() -> io::Result<Self> {
         let allowed = sched_getaffinity(None)?;
         let cpus = (0..CpuSet::MAX_CPU).filter(|&cpu| allowed.is_set(cpu));
@@ -63,7 +65,7 @@ impl Seats {
         })
     }
 
-    /// The same with the server on two CPUs and this thread on none of them.
+    /// Returns a layout with the server on two CPUs and this thread on a third.
     pub(crate) fn with(self, apart: Apart) -> Self {
         Self {
             server: apart.servers[0],
@@ -73,7 +75,8 @@ impl Seats {
         }
     }
 
-    /// The same with the server on both sides' CPUs, as whoever starts several nodes on one machine has them.
+    /// Returns a layout in which the server also uses the load generator's CPU, as when several
+    /// nodes run on one machine.
     pub(crate) fn shared(self) -> Self {
         Self {
             second: Some(self.client),
@@ -81,7 +84,8 @@ impl Seats {
         }
     }
 
-    /// Runs `work` on the server's CPU, so that processes it starts stay there, and comes back to the client's.
+    /// Runs `work` on the server's CPUs, so that child processes inherit them, then returns to the
+    /// client's CPU.
     pub(crate) fn on_server<R>(self, work: impl FnOnce() -> R) -> io::Result<R> {
         pin_to(std::iter::once(self.server).chain(self.second))?;
         let done = work();
@@ -90,7 +94,7 @@ impl Seats {
     }
 }
 
-/// Keeps this thread, and what it starts from here on, on one CPU.
+/// Pins this thread, and the threads and processes it starts later, to one CPU.
 pub(crate) fn pin(cpu: usize) -> io::Result<()> {
     pin_to(std::iter::once(cpu))
 }
@@ -101,7 +105,8 @@ fn pin_to(cpus: impl Iterator<Item = usize>) -> io::Result<()> {
     Ok(sched_setaffinity(None, &set)?)
 }
 
-/// Lets both sides open as many descriptors as the largest scenario needs, or as the host allows; answers with that number.
+/// Raises the file descriptor limit to what the largest scenario needs, or as far as the host
+/// allows. Returns the limit.
 pub(crate) fn raise_descriptors() -> u64 {
     let limits = getrlimit(Resource::Nofile);
     let wanted = [
@@ -120,7 +125,8 @@ pub(crate) fn raise_descriptors() -> u64 {
     limits.current.unwrap_or(u64::MAX)
 }
 
-/// Asks the scheduler to prefer this run; says in words what was granted. Where sessions are grouped, `nice` alone protects nothing.
+/// Raises the scheduling priority and describes what was granted. With autogroup scheduling, `nice`
+/// alone has no effect on other sessions.
 pub(crate) fn raise_priority() -> String {
     let nice = setpriority_process(None, NICE).is_ok();
     let grouped = fs::read_to_string("/proc/sys/kernel/sched_autogroup_enabled")
@@ -131,7 +137,7 @@ pub(crate) fn raise_priority() -> String {
     format!("nice {}, autogroup {group}", word(nice))
 }
 
-/// Says what makes figures of this host or this build less than they seem.
+/// Reports properties of this host or build that make the results unreliable.
 pub(crate) fn warn(seats: Seats, report: &mut Report) {
     if cfg!(debug_assertions) {
         report.note("debug build: it shows that things work, not how fast".to_owned());
@@ -142,26 +148,27 @@ pub(crate) fn warn(seats: Seats, report: &mut Report) {
     }
 }
 
-/// Whether files in this folder are in memory.
+/// Whether `folder` is on tmpfs.
 pub(crate) fn is_memory(folder: &Path) -> bool {
     statfs(folder).is_ok_and(|system| system.f_type == libc::TMPFS_MAGIC)
 }
 
-/// How busy the host is, over 1, 5 and 15 minutes.
+/// Returns the load average over 1, 5 and 15 minutes.
 pub(crate) fn load_average() -> Json {
     let line = first_line("/proc/loadavg");
     json!(line.split(' ').take(3).collect::<Vec<_>>().join(" "))
 }
 
-/// Lets this thread run as soon as it can, before all others on its CPU that are not real-time themselves; whether that was granted.
+/// Gives this thread real-time priority over all normal threads on its CPU. Returns whether that
+/// was granted.
 #[expect(unsafe_code, reason = "no safe wrapper asks for real-time scheduling")]
 pub(crate) fn run_first() -> bool {
     let lowest = libc::sched_param { sched_priority: 1 };
-    // SAFETY: it reads the parameter, which outlives the call, and changes nothing but this thread.
+    // SAFETY: the call only reads the parameter, which outlives it, and affects only this thread.
     unsafe { libc::sched_setscheduler(0, libc::SCHED_FIFO, &raw const lowest) == 0 }
 }
 
-/// What a reader must know about the host.
+/// Describes the host and the build for the report.
 pub(crate) fn environment(seats: Seats, priority: &str, descriptors: u64) -> Json {
     let cpu = fs::read_to_string("/proc/cpuinfo").ok().and_then(|text| {
         let line = text.lines().find(|line| line.starts_with("model name"))?;
@@ -189,7 +196,7 @@ pub(crate) fn environment(seats: Seats, priority: &str, descriptors: u64) -> Jso
     })
 }
 
-/// The command without the folder of the program, which tells a reader nothing.
+/// Returns the command line without the program's directory.
 fn command_line() -> String {
     let arguments = std::env::args().skip(1);
     std::iter::once("rollcall-bench".to_owned())
@@ -204,7 +211,7 @@ fn first_line(path: &str) -> String {
         .unwrap_or_else(|error| error.to_string())
 }
 
-/// The line that a program prints in the folder of the sources; nothing where it cannot.
+/// Runs a program in the source directory and returns its output, or `None` if it fails.
 fn said_by(program: &str, arguments: &[&str]) -> Option<String> {
     let output = Command::new(program)
         .args(arguments)

@@ -1,4 +1,5 @@
-//! Being told to stop: a run ends with an error at the next look at its clients, so that servers and their folders go with it.
+//! Signal handling. After a signal the next poll fails, so the run unwinds and removes its servers
+//! and their directories.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,7 +10,7 @@ use signal_hook::flag;
 
 static IS_TOLD: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
-/// Hears SIGINT and SIGTERM from here on; the second ends the process at once.
+/// Installs handlers for SIGINT and SIGTERM. A second signal terminates the process immediately.
 pub(crate) fn listen() -> io::Result<()> {
     for signal in [SIGINT, SIGTERM] {
         flag::register_conditional_default(signal, Arc::clone(&IS_TOLD))?;
@@ -18,7 +19,7 @@ pub(crate) fn listen() -> io::Result<()> {
     Ok(())
 }
 
-/// An error once the process was told to stop.
+/// Fails once a signal has been received.
 pub(crate) fn check() -> io::Result<()> {
     if IS_TOLD.load(Ordering::Relaxed) {
         Err(io::Error::other("stopped by a signal"))

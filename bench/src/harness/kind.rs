@@ -2,41 +2,41 @@
 
 use clap::ValueEnum;
 
-/// What can be started.
+/// A server that the benchmark can start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Kind {
-    /// The product.
+    /// Rollcall with default settings.
     Rollcall,
-    /// The product without its journal: what the journal costs.
+    /// Rollcall without its journal, to measure the journal's overhead.
     #[value(name = "rollcall-unjournaled")]
     Unjournaled,
-    /// The product on its epoll fallback runtime.
+    /// Rollcall on the epoll fallback runtime.
     #[value(name = "rollcall-epoll")]
     Epoll,
-    /// Another build of the product, `ROLLCALL_OTHER`: what a change of it did.
+    /// Another Rollcall build, given by `ROLLCALL_OTHER`, to measure the effect of a change.
     Other,
-    /// The product, spoken to with TLS.
+    /// Rollcall with TLS clients.
     #[value(name = "rollcall-tls")]
-    Sealed,
-    /// The product, spoken to by Nacos clients.
+    Tls,
+    /// Rollcall with Nacos clients.
     #[value(name = "rollcall-nacos")]
     ForNacos,
-    /// The product, followed over plain HTTP.
+    /// Rollcall with HTTP watchers (server-sent events).
     #[value(name = "rollcall-sse")]
     ForWatchers,
-    /// The product, asked by DNS.
+    /// Rollcall with DNS clients.
     #[value(name = "rollcall-dns")]
     ForDns,
-    /// Sends datagrams back as they came, in the batches of the product: only what the kernel must do for an answer.
+    /// Baseline for DNS: a UDP echo server with Rollcall's batching.
     Echo,
-    /// Only what the kernel must do for a fan-out: batched sends of a ready frame.
+    /// Baseline for fan-out: only batched sends of a prepared frame.
     Floor,
-    /// The same, and reading the acknowledgements that this protocol's clients send.
+    /// Like floor, but also reads the clients' acknowledgements.
     #[value(name = "floor+acks")]
     FloorAcks,
-    /// Decodes the frame of a registration and answers it, nothing else.
+    /// Baseline for registrations: only decodes each request and responds.
     Toy,
-    /// Redis, publish and subscribe.
+    /// Redis pub/sub.
     Redis,
     /// NATS.
     Nats,
@@ -44,21 +44,21 @@ pub(crate) enum Kind {
     Etcd,
     /// ZooKeeper, one server.
     Zookeeper,
-    /// r-nacos, one node, by the gRPC protocol of Nacos.
+    /// r-nacos, one node, over the Nacos gRPC protocol.
     Rnacos,
-    /// SOFARegistry, whose protocol is ours.
+    /// SOFARegistry, which uses the same protocol as Rollcall.
     Sofaregistry,
 }
 
 impl Kind {
-    /// Its name on the command line and in tables.
+    /// The name used on the command line and in tables.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Rollcall => "rollcall",
             Self::Unjournaled => "rollcall-unjournaled",
             Self::Epoll => "rollcall-epoll",
             Self::Other => "other",
-            Self::Sealed => "rollcall-tls",
+            Self::Tls => "rollcall-tls",
             Self::ForNacos => "rollcall-nacos",
             Self::ForWatchers => "rollcall-sse",
             Self::ForDns => "rollcall-dns",
@@ -75,7 +75,7 @@ impl Kind {
         }
     }
 
-    /// Whether others made it: `bench/peers` installs and starts it.
+    /// Whether this is a third-party server, installed and started by the scripts in `bench/peers`.
     pub(crate) fn is_peer(self) -> bool {
         matches!(
             self,
@@ -88,7 +88,7 @@ impl Kind {
         )
     }
 
-    /// Whether its clients speak the protocol of Rollcall, so that every scenario can measure it.
+    /// Whether its clients use Bolt, so that every scenario can measure it.
     pub(crate) fn speaks_bolt(self) -> bool {
         let is_asked_otherwise = matches!(
             self,
@@ -102,31 +102,31 @@ impl Kind {
         self != Self::Floor
     }
 
-    /// Whether its pushes name the subscriber they are for; a yardstick sends one frame to all.
+    /// Whether its pushes name their subscriber. A baseline server sends the same frame to all.
     pub(crate) fn names_subscribers(self) -> bool {
         matches!(
             self,
             Self::Rollcall
                 | Self::Epoll
-                | Self::Sealed
+                | Self::Tls
                 | Self::Unjournaled
                 | Self::Other
                 | Self::Sofaregistry
         )
     }
 
-    /// Whether the protocol, as it serves it, leaves open what Rollcall promises: that no registration is refused, that every later list has
-    /// one that was answered, and that no push repeats what the last one showed.
+    /// Whether it lacks these guarantees of Rollcall: no registration is refused, every later list
+    /// contains an acknowledged registration, and no push repeats the previous one.
     pub(crate) fn promises_less(self) -> bool {
         self == Self::Sofaregistry
     }
 
-    /// Whether it refuses loopback and so runs in a network of its own.
+    /// Whether it refuses loopback addresses and therefore runs in its own network namespace.
     pub(crate) fn has_own_network(self) -> bool {
         self == Self::Sofaregistry
     }
 
-    /// What a change brings its subscribers.
+    /// Describes what subscribers receive for a change.
     pub(crate) fn delivers(self) -> &'static str {
         match self {
             Self::Zookeeper => "notice, then a read",
@@ -134,12 +134,12 @@ impl Kind {
         }
     }
 
-    /// What becomes of a value that was published.
+    /// Describes how published values are stored.
     pub(crate) fn keeps(self) -> &'static str {
         match self {
             Self::Rollcall
             | Self::Epoll
-            | Self::Sealed
+            | Self::Tls
             | Self::Other
             | Self::ForNacos
             | Self::ForWatchers

@@ -1,14 +1,17 @@
-//! What both sides used of the time that was measured, and whether it was the load generator that set the pace.
+//! Measures the CPU time of the server and the load generator, and detects when the load generator
+//! was the bottleneck.
 //!
-//! The rule: a result is not the server's when the client had no time left while the server had. A side has none left when it ran, or stood in
-//! line for its CPU, for nearly all of the measured time. Standing in line counts because a client that other programs hold up is a slow client.
-//! Over loopback the kernel does the receiving of each side on the CPU of the other, so on a fan-out both are busy by turns and neither the
-//! client's figure nor the server's alone says who waits for whom; hence both are asked. The floors are received by the same loop and judged by
-//! the same rule: a yardstick that the client held back would flatter the server.
+//! A result is not trusted if the client was saturated while the server was not. A side is
+//! saturated if it was running or waiting for its CPU for nearly all of the measured time.
+//! Run-queue time counts because a client that other programs delay is a slow client. Over
+//! loopback, the kernel does each side's receive work on the other side's CPU, so in a fan-out both
+//! are busy in turn and neither figure alone shows the bottleneck. Baseline servers follow the same
+//! rule: a baseline limited by the client would flatter the server.
 //!
-//! In a fan-out to thousands the client spends 95 % of its time in the kernel, so that it can become little cheaper, and the yardsticks leave it
-//! behind. There a fan-out counts such a yardstick as if it had never waited: its time is taken as its CPU time, the least it could have been.
-//! The ratio is then too high rather than too low, and says so in a note instead of a doubt.
+//! In a fan-out to thousands, the client spends 95 % of its time in the kernel, so it cannot get
+//! much faster and the baselines outrun it. The fan-out scenario then uses such a baseline's CPU
+//! time as its latency, which is a lower bound. The ratio errs on the high side, and the report
+//! adds a note instead of a doubt.
 
 use std::time::{Duration, Instant};
 
@@ -16,47 +19,47 @@ use crate::harness::process::Threads;
 use crate::harness::target::Target;
 use crate::report::{Report, median};
 
-/// A client that wanted this share of the time had none left.
+/// The client is saturated at or above this CPU demand.
 const CLIENT_IS_FULL: f64 = 0.95;
-/// A server that wanted less than this share had some left.
+/// The server has spare capacity below this CPU demand.
 const SERVER_HAS_ROOM: f64 = 0.9;
 
-/// What both sides had used when something began.
+/// A running measurement: the CPU counters of both sides at its start.
 #[derive(Debug)]
 pub(crate) struct Meter {
     start: Instant,
-    /// Each process with what it had used.
+    /// Each server's process id and counters.
     server: Option<Vec<(u32, Threads)>>,
     client: Threads,
 }
 
-/// What both sides used from then on.
+/// The CPU usage of both sides during one measurement.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Window {
-    /// How long it was.
+    /// The elapsed wall-clock time.
     pub(crate) wall: Duration,
-    /// Nothing is known of a server that was not started here.
+    /// The server's usage, or `None` if this program did not start it.
     pub(crate) server: Option<Used>,
-    /// The load generator.
+    /// The load generator's usage.
     pub(crate) client: Used,
 }
 
-/// What one side used.
+/// The CPU usage of one side.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Used {
     /// CPU time of all its threads.
     pub(crate) cpu: Duration,
-    /// CPU time of its busiest thread, and how long that stood in line.
+    /// CPU time plus run-queue time of its busiest thread.
     busiest: Duration,
 }
 
 impl Meter {
-    /// Begins.
+    /// Starts measuring one server.
     pub(crate) fn start(target: &Target) -> Self {
         Self::of_all([target])
     }
 
-    /// Begins for servers that do one work together.
+    /// Starts measuring several servers that share the work.
     pub(crate) fn of_all<'a>(targets: impl IntoIterator<Item = &'a Target>) -> Self {
         let ids = targets.into_iter().map(Target::id);
         Self {
@@ -66,7 +69,7 @@ impl Meter {
         }
     }
 
-    /// Ends.
+    /// Stops the measurement.
     pub(crate) fn stop(self) -> Window {
         let wall = self.start.elapsed();
         let client = used(&self.client, &Threads::of(std::process::id()));
@@ -99,7 +102,7 @@ impl Used {
 }
 
 impl Window {
-    /// The pieces of one turn; what lay between them does not count.
+    /// Sums the parts of one round. The time between them is excluded.
     pub(crate) fn whole(pieces: &[Self]) -> Self {
         let servers: Option<Vec<_>> = pieces.iter().map(|piece| piece.server).collect();
         Self {
@@ -119,17 +122,17 @@ impl Window {
         self.share(self.client.cpu)
     }
 
-    /// CPU time of the server in microseconds by so many.
+    /// The server's CPU time in microseconds, divided by `count`.
     pub(crate) fn server_us_each(&self, count: usize) -> Option<f64> {
         Some(self.server?.cpu.as_secs_f64() * 1e6 / count as f64)
     }
 
-    /// CPU time of the load generator in microseconds by so many.
+    /// The load generator's CPU time in microseconds, divided by `count`.
     pub(crate) fn client_us_each(&self, count: usize) -> f64 {
         self.client.cpu.as_secs_f64() * 1e6 / count as f64
     }
 
-    /// Seen as if the server's time were that of each of so many CPUs.
+    /// Divides the server's usage by the number of its CPUs.
     pub(crate) fn per_cpu(self, cpus: u32) -> Self {
         let each = |used: Used| Used {
             cpu: used.cpu / cpus,
@@ -141,12 +144,12 @@ impl Window {
         }
     }
 
-    /// Share of the time that the load generator's busiest thread wanted: each has one CPU at most.
+    /// The CPU demand of the load generator's busiest thread, which can use at most one CPU.
     fn client_wanted(&self) -> f64 {
         self.share(self.client.busiest)
     }
 
-    /// Share of the time that the server wanted, at least.
+    /// A lower bound of the server's CPU demand.
     fn server_wanted(&self) -> Option<f64> {
         let server = self.server?;
         Some(self.share(server.cpu.max(server.busiest)))
@@ -157,20 +160,21 @@ impl Window {
     }
 }
 
-/// Doubts the figures of a server under this load where the load generator set the pace.
+/// Adds a doubt to the report if the load generator was the bottleneck.
 pub(crate) fn judge(load: &str, server: &str, windows: &[Window], report: &mut Report) {
     if let Some(limit) = client_was_the_limit(windows) {
         report.doubt(format!("{load}, {server}: {limit}"));
     }
 }
 
-/// Why these windows tell of the load generator rather than of a server whose CPU time is known, if they do.
+/// Explains why the load generator was the bottleneck, if it was and the server's CPU time is
+/// known.
 pub(crate) fn held_back(windows: &[Window]) -> Option<String> {
     let is_known = windows.iter().all(|window| window.server.is_some());
     client_was_the_limit(windows).filter(|_| is_known)
 }
 
-/// Why these windows tell of the load generator rather than of the server, if they do.
+/// Explains why the load generator was or may have been the bottleneck, if so.
 fn client_was_the_limit(windows: &[Window]) -> Option<String> {
     let client = median(windows.iter().map(Window::client_wanted));
     if client < CLIENT_IS_FULL {

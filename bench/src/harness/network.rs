@@ -1,7 +1,7 @@
-//! The network of another process, for as long as sockets are made there.
+//! Temporarily enters another process's network namespace to create sockets there.
 //!
-//! A server that must not use loopback runs in a network namespace of its own, which ends with it. A socket stays in the namespace in which it
-//! was made, so that only making it needs a visit.
+//! A server that cannot use loopback runs in its own namespace, which ends with it. A socket stays
+//! in the namespace where it was created, so only its creation needs the switch.
 
 use std::fs::{self, File};
 use std::io;
@@ -10,14 +10,14 @@ use std::os::unix::fs::MetadataExt;
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-/// This thread is in the network of another process until this value is dropped.
+/// Keeps this thread in another process's network namespace until dropped.
 #[derive(Debug)]
 pub(crate) struct Visit {
     home: File,
 }
 
 impl Visit {
-    /// Enters the network of a process.
+    /// Enters the network namespace of a process.
     pub(crate) fn to(process: u32) -> io::Result<Self> {
         let home = File::open("/proc/thread-self/ns/net")?;
         let there = File::open(format!("/proc/{process}/ns/net"))?;
@@ -32,7 +32,7 @@ impl Drop for Visit {
     }
 }
 
-/// Whether a process has not left our network yet.
+/// Whether a process is still in this thread's network namespace.
 pub(crate) fn is_ours(process: u32) -> bool {
     let inode = |path: &str| fs::metadata(path).map(|network| network.ino()).ok();
     inode(&format!("/proc/{process}/ns/net")) == inode("/proc/thread-self/ns/net")

@@ -8,31 +8,32 @@ use clap::Args;
 use crate::harness::kind::Kind;
 use crate::report::goal::{Measured, figure};
 
-/// What every scenario takes.
+/// Options shared by all scenarios.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Common {
-    /// A server that runs already, instead of starting one.
+    /// Measure a running server instead of starting one.
     #[arg(long, global = true, value_name = "ADDRESS", conflicts_with = "spawn")]
     pub(crate) target: Option<SocketAddr>,
     /// The server to start.
     #[arg(long, global = true, default_value = "rollcall")]
     pub(crate) spawn: Kind,
-    /// Servers to measure in turns with the first one.
+    /// Servers to compare with the first, in alternating rounds.
     #[arg(long, global = true, value_delimiter = ',')]
     pub(crate) vs: Vec<Kind>,
-    /// Data-plane cores of the server, all on its one CPU.
+    /// Number of data-plane cores of the server, all sharing one CPU.
     #[arg(long, global = true, default_value_t = 1)]
     pub(crate) cores: usize,
-    /// How often the servers take turns.
+    /// Number of rounds per server.
     #[arg(long, global = true, default_value_t = 5)]
     pub(crate) rounds: usize,
-    /// Where to write the result as JSON.
+    /// Write the results to this file as JSON.
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) json: Option<PathBuf>,
-    /// Where to write the result as a page with plots.
+    /// Write the results to this file as an HTML page with plots.
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) html: Option<PathBuf>,
-    /// Judge only whether the server did right, not whether the figures can be trusted: for short runs on busy machines.
+    /// Check only correctness, not whether the measurements are reliable; for short runs on busy
+    /// machines.
     #[arg(long, global = true)]
     pub(crate) check: bool,
 }

@@ -1,4 +1,5 @@
-//! Servers of others: started by the scripts of `bench/peers`, in the foreground, so that what is measured and ended is the server itself.
+//! Starts third-party servers with the scripts in `bench/peers`. They run in the foreground, so the
+//! process that is measured and killed is the server itself.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -12,16 +13,17 @@ use crate::harness::interrupt;
 use crate::harness::kind::Kind;
 use crate::harness::network::{self, Visit};
 
-/// How long a server may take until it serves: a Java virtual machine on a busy CPU takes most of it.
+/// The startup time limit. A JVM on a busy CPU needs most of it.
 const START_MAX: Duration = Duration::from_secs(120);
-/// Time between two looks whether a server serves.
+/// The interval between readiness probes.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// How long a server may take to answer a look.
+/// The time limit for one readiness probe.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
-/// SOFARegistry refuses loopback: this is its address in a network of its own.
+/// SOFARegistry's address in its own network namespace, because it refuses loopback.
 const OWN_NETWORK: Ipv4Addr = Ipv4Addr::new(10, 99, 0, 1);
 
-/// A question to a port, and a text that is in the answer when the server serves.
+/// A readiness probe: a request to a port, and a string that the response contains once the server
+/// is ready.
 #[derive(Clone, Copy)]
 struct Probe {
     port: u16,
@@ -29,7 +31,7 @@ struct Probe {
     expected: &'static str,
 }
 
-/// The version that is installed; why there is none otherwise.
+/// Returns the installed version, or the reason the server is unavailable.
 pub(crate) fn installed(kind: Kind) -> io::Result<Result<String, String>> {
     let output = Command::new(script(kind)).arg("check").output()?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
@@ -40,7 +42,7 @@ pub(crate) fn installed(kind: Kind) -> io::Result<Result<String, String>> {
     })
 }
 
-/// The command that starts a server, and where it will listen.
+/// Returns the command that starts a server, and the address it will listen on.
 pub(crate) fn command(kind: Kind, folder: &Path) -> io::Result<(Command, SocketAddr)> {
     let address = if kind.has_own_network() {
         SocketAddr::from((OWN_NETWORK, 9600))
@@ -55,7 +57,7 @@ pub(crate) fn command(kind: Kind, folder: &Path) -> io::Result<(Command, SocketA
     Ok((command, address))
 }
 
-/// Waits until the server serves.
+/// Waits until the server is ready.
 pub(crate) fn serving(
     kind: Kind,
     process: &mut Child,
@@ -115,7 +117,8 @@ fn probes(kind: Kind, port: u16) -> Vec<Probe> {
     match kind {
         Kind::Redis => vec![probe(port, "PING\r\n", "+PONG")],
         Kind::Nats => vec![probe(port, "", "INFO ")],
-        // The server's first words in HTTP/2 are its settings; they need no question, but the client's own.
+        // An HTTP/2 server responds to the client's preface and settings with its own SETTINGS
+        // frame.
         Kind::Rnacos => vec![probe(
             port,
             "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0",
@@ -131,7 +134,7 @@ fn probes(kind: Kind, port: u16) -> Vec<Probe> {
             probe(9615, HEALTH, " 200 "),
             probe(9622, HEALTH, " 200 "),
             probe(9603, HEALTH, " 200 "),
-            // Its list of servers fills about a second later.
+            // The server list fills about a second later.
             probe(
                 9603,
                 "GET /api/servers/query HTTP/1.0\r\n\r\n",
@@ -165,6 +168,6 @@ fn answers(address: Address, probe: Probe) -> bool {
             }
         }
     };
-    // Whatever goes wrong, it does not serve yet.
+    // Any error means that the server is not ready yet.
     ask().unwrap_or(false)
 }

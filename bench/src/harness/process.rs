@@ -1,10 +1,11 @@
-//! What the kernel says about a process: the CPU time it used and the memory it holds.
+//! Reads a process's CPU time and memory usage from the kernel.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
-/// CPU time of all threads of a process so far, also of those that ended, in user and kernel mode, to the nanosecond; zero when it is gone.
+/// Returns the user and system CPU time of a process, including exited threads, with nanosecond
+/// resolution. Returns zero if the process is gone.
 #[expect(
     unsafe_code,
     reason = "no safe wrapper reads the CPU clock of another process, and all else counts in ticks or forgets threads that ended"
@@ -16,7 +17,7 @@ pub(crate) fn cpu_time(pid: u32) -> Duration {
         tv_sec: 0,
         tv_nsec: 0,
     };
-    // SAFETY: both write to the values behind the references and keep nothing.
+    // SAFETY: both calls write only through the given pointers and do not retain them.
     let is_read = unsafe {
         libc::clock_getcpuclockid(pid, &raw mut clock) == 0
             && libc::clock_gettime(clock, &raw mut time) == 0
@@ -30,17 +31,17 @@ pub(crate) fn cpu_time(pid: u32) -> Duration {
     }
 }
 
-/// What the threads of a process used so far.
+/// A snapshot of the CPU counters of a process's threads.
 #[derive(Debug, Default)]
 pub(crate) struct Threads {
-    /// CPU time of all of them.
+    /// The CPU time of all threads.
     pub(crate) cpu: Duration,
-    /// CPU time of each, and the time it stood in line for a CPU.
+    /// CPU time plus run-queue time, by thread id.
     wanted: BTreeMap<u32, Duration>,
 }
 
 impl Threads {
-    /// Those of this process; none when it is gone.
+    /// Reads the counters of a process. They are empty if it is gone.
     pub(crate) fn of(pid: u32) -> Self {
         let tasks = fs::read_dir(format!("/proc/{pid}/task"));
         let wanted = tasks.into_iter().flatten().flatten().filter_map(|task| {
@@ -56,7 +57,7 @@ impl Threads {
         }
     }
 
-    /// How long the busiest of them ran or stood in line since then.
+    /// Returns how long the busiest thread has run or waited for a CPU since `before`.
     pub(crate) fn most_wanted_since(&self, before: &Self) -> Duration {
         let since = self.wanted.iter().map(|(id, wanted)| {
             let before = before.wanted.get(id).copied().unwrap_or_default();
@@ -71,12 +72,12 @@ pub(crate) fn resident_kib(pid: u32) -> u64 {
     field(&format!("/proc/{pid}/status"), "VmRSS:")
 }
 
-/// The most that it ever was.
+/// Peak resident memory in KiB.
 pub(crate) fn peak_kib(pid: u32) -> u64 {
     field(&format!("/proc/{pid}/status"), "VmHWM:")
 }
 
-/// Kernel memory of the whole host, in KiB: slab objects, which sockets are made of.
+/// The host's kernel slab memory in KiB, which includes sockets.
 pub(crate) fn kernel_slab_kib() -> u64 {
     field("/proc/meminfo", "Slab:")
 }
@@ -106,7 +107,7 @@ mod tests {
         assert!(cpu_time(me) - start >= Duration::from_millis(20));
     }
 
-    /// More processes Linux never numbers.
+    /// The largest process id on Linux.
     const LARGEST_PID: u32 = 1 << 22;
 
     #[test]

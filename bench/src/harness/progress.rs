@@ -1,6 +1,6 @@
-//! How far a run is: a bar on a terminal, now and then a line elsewhere.
+//! Progress output: a bar on a terminal, otherwise an occasional line.
 //!
-//! Nothing is drawn while something is measured: steps are told between rounds, by the thread that measures.
+//! The measuring thread updates it between rounds, so nothing is drawn during a measurement.
 
 use std::cell::Cell;
 use std::fmt::Display;
@@ -9,22 +9,22 @@ use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-/// How often a line is printed where there is no terminal, at most.
+/// The minimum interval between lines when there is no terminal.
 const LINE_EVERY: Duration = Duration::from_secs(2);
 
-/// One bar; it leaves with this value.
+/// A progress bar, cleared on drop.
 #[derive(Debug)]
 pub(crate) struct Progress {
     what: String,
     steps: usize,
-    /// Where there is a terminal.
+    /// Present only on a terminal.
     bar: Option<ProgressBar>,
     done: Cell<usize>,
     told: Cell<Option<Instant>>,
 }
 
 impl Progress {
-    /// So many steps to go.
+    /// Creates a bar with the given number of steps.
     pub(crate) fn new(what: impl Into<String>, steps: usize) -> Self {
         let what = what.into();
         let bar = stderr().is_terminal().then(|| {
@@ -43,7 +43,7 @@ impl Progress {
         }
     }
 
-    /// Says what is done next.
+    /// Announces the next step.
     pub(crate) fn begin(&self, phase: impl Display) {
         if let Some(bar) = &self.bar {
             bar.set_message(phase.to_string());
@@ -59,7 +59,7 @@ impl Progress {
         }
     }
 
-    /// Says that it is done.
+    /// Marks the current step as done.
     pub(crate) fn step(&self) {
         self.done.set(self.done.get() + 1);
         if let Some(bar) = &self.bar {

@@ -1,4 +1,4 @@
-//! Connections that ask one thing after the other, each as soon as the last is answered.
+//! Closed-loop load: each connection sends its next request as soon as it receives a response.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -8,21 +8,22 @@ use crate::harness::meter::{self, Meter, Window};
 use crate::harness::target::Target;
 use crate::report::Report;
 
-/// How long the first answers may take, and those that are under way when a round is over.
+/// The time limit for the first responses, and for those in flight at the end of a round.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// What the connections say, and what of all they hear is an answer.
+/// The protocol of a closed-loop load: how to write requests and recognize responses.
 pub(crate) trait Speaks {
-    /// Where they connect, of the addresses that the server has.
+    /// Selects the server address to connect to.
     fn address(target: &Target) -> io::Result<crate::harness::clients::Address>;
 
-    /// Appends what a connection says before all else.
+    /// Appends the connection's handshake.
     fn greet(&mut self, _connection: usize, _out: &mut Vec<u8>) {}
 
-    /// Appends what it asks next.
+    /// Appends the connection's next request.
     fn ask(&mut self, connection: usize, out: &mut Vec<u8>);
 
-    /// Takes the first message of these bytes, if it is complete: its length, and whether it answers.
+    /// Parses the first message in `bytes`, if it is complete. Returns its length and whether it is
+    /// a response.
     fn hear(
         &mut self,
         connection: usize,
@@ -39,7 +40,7 @@ pub(crate) struct Stage<S> {
     pub(crate) rounds: Vec<Round>,
 }
 
-/// One turn of a server.
+/// The result of one round.
 pub(crate) struct Round {
     answered: usize,
     window: Window,
@@ -50,7 +51,7 @@ impl Round {
         self.answered as f64 / self.window.wall.as_secs_f64()
     }
 
-    /// CPU time of the server per answer.
+    /// Server CPU time per response, in microseconds.
     pub(crate) fn server_us(&self) -> Option<f64> {
         self.window.server_us_each(self.answered)
     }
@@ -69,7 +70,7 @@ struct Load<S> {
 }
 
 impl<S: Speaks> Stage<S> {
-    /// Lets the clients come, and each be answered once.
+    /// Connects the clients and completes one request on each connection.
     pub(crate) fn set_up(speaks: S, target: Target, connections: usize) -> io::Result<Self> {
         let mut clients = Clients::new()?;
         let mut load = Load {
@@ -95,7 +96,7 @@ impl<S: Speaks> Stage<S> {
         Ok(stage)
     }
 
-    /// Has all of them ask for so long.
+    /// Sends requests on all connections for `length`.
     pub(crate) fn round(&mut self, length: Duration) -> io::Result<()> {
         let (before, meter, start) = (
             self.load.answered,
@@ -138,7 +139,7 @@ impl<S: Speaks> Stage<S> {
         })
     }
 
-    /// Says whether it was the load generator that set the pace.
+    /// Adds a doubt to the report if the load generator was the bottleneck.
     pub(crate) fn judge(&self, what: &str, report: &mut Report) {
         let windows: Vec<_> = self.rounds.iter().map(|round| round.window).collect();
         meter::judge(what, &self.target.name, &windows, report);

@@ -1,25 +1,26 @@
-//! Registrations that a server refuses for a moment, and that its clients send again.
+//! Retries registrations that a server refuses temporarily.
 //!
-//! SOFARegistry refuses what comes before it has noted the connection, which it does on another of its threads. A client that comes back and
-//! registers at once meets that now and then, and its own clients try again; so do ours. Rollcall must never refuse.
+//! SOFARegistry records a new connection on another thread and refuses requests that arrive
+//! earlier. A client that registers right after connecting sometimes hits this race. SOFARegistry's
+//! own clients retry, so the benchmark's clients do too. Rollcall must never refuse.
 
 use std::collections::BTreeMap;
 
 use crate::harness::clients::first_frame;
 use crate::harness::kind::Kind;
 
-/// What was sent and not taken yet.
+/// Registrations that were sent but not yet accepted.
 #[derive(Debug)]
 pub(crate) struct Resends {
     may_refuse: bool,
-    /// By connection and request.
+    /// Frames by connection and request id.
     waiting: BTreeMap<(usize, u32), Vec<u8>>,
-    /// How often something was sent again.
+    /// The number of retries.
     pub(crate) count: usize,
 }
 
 impl Resends {
-    /// Nothing was sent to such a server yet.
+    /// Creates an empty tracker for a server of this kind.
     pub(crate) fn new(kind: Kind) -> Self {
         Self {
             may_refuse: kind.promises_less(),
@@ -28,7 +29,7 @@ impl Resends {
         }
     }
 
-    /// Remembers frames, where they may be refused.
+    /// Remembers sent frames if the server is allowed to refuse them.
     pub(crate) fn sent(&mut self, connection: usize, mut frames: &[u8]) {
         while self.may_refuse
             && let Ok(Some((frame, len))) = first_frame(frames)
@@ -40,12 +41,13 @@ impl Resends {
         }
     }
 
-    /// Forgets what the server took.
+    /// Forgets an accepted registration.
     pub(crate) fn taken(&mut self, connection: usize, request_id: u32) {
         self.waiting.remove(&(connection, request_id));
     }
 
-    /// Appends what the server refused, to be sent again; false if it must not refuse that.
+    /// Appends a refused frame to `out` for a retry. Returns false if the server was not allowed to
+    /// refuse it.
     pub(crate) fn refused(
         &mut self,
         connection: usize,

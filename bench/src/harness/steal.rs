@@ -1,37 +1,40 @@
-//! Time for which a virtual machine wanted a CPU and its host gave that to others.
+//! Measures CPU steal time: the time a virtual machine waited for its hypervisor.
 //!
-//! It shows in no load average, and it does not hit servers alike: a CPU that slept waits for its host each time that it is woken.
+//! Steal time does not appear in the load average, and it affects servers unequally: a sleeping CPU
+//! waits for the hypervisor on every wakeup.
 
 use std::fs;
 
 use crate::report::Report;
 
-/// From so many percent on, ratios of CPU time were up to a tenth higher.
+/// The threshold for a note. From this percentage on, CPU time ratios were measured up to 10 %
+/// higher.
 const NOTED_FROM_PERCENT: u64 = 10;
-/// The kernel counts hundredths of seconds: of fewer a share says little.
+/// The minimum number of 10 ms ticks for a meaningful percentage.
 const TICKS_MIN: u64 = 100;
 
-/// What all CPUs had counted at some time.
+/// A snapshot of the tick counters of all CPUs.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Steal {
     stolen: u64,
-    /// With what was stolen.
+    /// Busy ticks, including stolen ones.
     wanted: u64,
 }
 
 impl Steal {
-    /// Up to now; none where the kernel does not tell.
+    /// Reads the current counters. They are zero if the kernel does not provide them.
     pub(crate) fn now() -> Self {
         let text = fs::read_to_string("/proc/stat").unwrap_or_default();
         Self::parse(&text).unwrap_or_default()
     }
 
-    /// How many percent of the time that was wanted since then were stolen; nothing after next to no work.
+    /// Returns the percentage of demanded CPU time stolen since this snapshot, or `None` if there
+    /// was too little work.
     pub(crate) fn percent_since(self) -> Option<u64> {
         self.percent_until(Self::now())
     }
 
-    /// Says so if much was stolen since then, while this was measured.
+    /// Adds a note to the report if much time was stolen since this snapshot.
     pub(crate) fn tell(self, what: &str, report: &mut Report) {
         if let Some(percent @ NOTED_FROM_PERCENT..) = self.percent_since() {
             report.note(format!(
@@ -40,7 +43,7 @@ impl Steal {
         }
     }
 
-    /// The first line of `/proc/stat`, as in proc_stat(5).
+    /// Parses the first line of `/proc/stat`; see proc_stat(5).
     fn parse(text: &str) -> Option<Self> {
         let words = text.lines().next()?.split_whitespace().skip(1);
         let ticks: Vec<u64> = words.map_while(|word| word.parse().ok()).collect();

@@ -1,4 +1,4 @@
-//! What is measured: a server process of our own making, or one that runs already.
+//! The server under test: a child process, or a server that is already running.
 
 mod start;
 
@@ -23,32 +23,33 @@ use crate::harness::process;
 
 pub(crate) use start::Start;
 
-/// How long a server may take to say that it listens.
+/// The time limit for a server to log that it is ready.
 const START_MAX: Duration = Duration::from_secs(30);
-/// What clients may register: all of `box`, which is more than a node allows by itself on a host that just has room for it.
+/// The registration memory limit. It fits all of `box`, which exceeds a node's default limit on a
+/// host that is just large enough.
 const REGISTERED_BYTES_MAX: u64 = 14 << 30;
-/// Bytes of an answer that are read at a time.
+/// The read buffer size for HTTP responses.
 const ANSWER_PIECE: usize = 64 << 10;
 
-/// A server to measure; ends with this value if it was started here.
+/// A server to measure. If this program started it, it is killed on drop.
 #[derive(Debug)]
 pub(crate) struct Target {
-    /// What it is.
+    /// The kind of server.
     pub(crate) kind: Kind,
     /// Its name in tables.
     pub(crate) name: String,
     /// Where its clients connect.
     pub(crate) address: Address,
-    /// Where it tells its metrics, if it does.
+    /// The HTTP address that serves metrics, if any.
     http: Option<SocketAddr>,
-    /// The port at which Nacos clients speak HTTP, if they do.
+    /// The Nacos HTTP port, if any.
     nacos_http: Option<u16>,
     process: Option<Server>,
     data: Option<TempDir>,
 }
 
 impl Target {
-    /// The server to measure, then those it is measured against.
+    /// Returns the server under test, followed by the servers to compare it with.
     pub(crate) fn all(common: &Common, seats: Seats) -> io::Result<Vec<Self>> {
         let first = Self::first(common, seats)?;
         let others = common
@@ -58,7 +59,7 @@ impl Target {
         std::iter::once(Ok(first)).chain(others).collect()
     }
 
-    /// The server to measure.
+    /// Returns the server under test.
     pub(crate) fn first(common: &Common, seats: Seats) -> io::Result<Self> {
         match common.target {
             Some(address) => Ok(Self::running(address)),
@@ -66,7 +67,7 @@ impl Target {
         }
     }
 
-    /// A server that runs already, on whatever CPU it likes.
+    /// Wraps a server that is already running and is not pinned to a CPU.
     fn running(address: SocketAddr) -> Self {
         Self {
             kind: Kind::Rollcall,
@@ -79,13 +80,13 @@ impl Target {
         }
     }
 
-    /// Starts a server on its CPU and waits until it serves.
+    /// Starts a server on its CPU and waits until it is ready.
     pub(crate) fn start(kind: Kind, seats: Seats, cores: usize) -> io::Result<Self> {
         let data = data_directory()?;
         let not_started = |error| not_started(kind, &error);
         let (process, address, http, nacos_http) = if kind.is_peer() {
             let (process, address) = start_peer(kind, seats, &data).map_err(not_started)?;
-            // As the script of r-nacos has it.
+            // The r-nacos script puts HTTP on the next port.
             let nacos_http = address.socket.port().checked_add(1);
             (process, address, None, nacos_http)
         } else {
@@ -94,7 +95,7 @@ impl Target {
                 Kind::ForNacos => start.nacos_address()?,
                 Kind::ForWatchers => start.plain_address()?,
                 Kind::ForDns | Kind::Echo => start.dns_address()?,
-                Kind::Sealed => Address {
+                Kind::Tls => Address {
                     speaks_tls: true,
                     ..start.address()?
                 },
@@ -113,14 +114,15 @@ impl Target {
         })
     }
 
-    /// Where Nacos clients speak HTTP to it.
+    /// Returns the address of the Nacos HTTP API.
     pub(crate) fn address_of_nacos_http(&self) -> io::Result<Address> {
         let none = || io::Error::other(format!("{} serves no such clients", self.name));
         let port = self.nacos_http.ok_or_else(none)?;
         Ok(SocketAddr::new(self.address.socket.ip(), port).into())
     }
 
-    /// Executes a node of a cluster, which is ready only when others are there: of this build, or of the other one.
+    /// Starts a cluster node from this build or the other one. Does not wait, because a node
+    /// becomes ready only together with its peers.
     pub(crate) fn launch(
         kind: Kind,
         name: &str,
@@ -143,7 +145,7 @@ impl Target {
         })
     }
 
-    /// Kills it without a word and starts it again on what it left behind.
+    /// Kills the server with SIGKILL and restarts it on the same data directory.
     pub(crate) fn crash(&mut self, seats: Seats, cores: usize) -> io::Result<Start> {
         self.process = None;
         let data = self.data.as_ref().expect("it was started here");
@@ -155,12 +157,12 @@ impl Target {
         Ok(start)
     }
 
-    /// Kills it and does not wait.
+    /// Sends SIGKILL without waiting.
     pub(crate) fn kill(&self) {
         self.signal(Signal::KILL);
     }
 
-    /// Has it end in order and does not wait.
+    /// Sends SIGTERM without waiting.
     pub(crate) fn terminate(&self) {
         self.signal(Signal::TERM);
     }
@@ -168,33 +170,33 @@ impl Target {
     fn signal(&self, signal: Signal) {
         let id = self.id().and_then(|id| Pid::from_raw(id.cast_signed()));
         if let Some(id) = id {
-            // One that has ended by itself is as dead.
+            // The process may have exited already.
             let _ = kill_process(id, signal);
         }
     }
 
-    /// Where it keeps what outlives it.
+    /// Returns the data directory.
     pub(crate) fn data(&self) -> Option<&Path> {
         Some(self.data.as_ref()?.path())
     }
 
-    /// Its process, if it was started here.
+    /// Returns the process id, if this program started the server.
     pub(crate) fn id(&self) -> Option<u32> {
         Some(self.process.as_ref()?.0.id())
     }
 
-    /// CPU time it used so far; nothing is known of a server that was not started here.
+    /// Returns the CPU time used so far, if this program started the server.
     pub(crate) fn cpu_time(&self) -> Option<Duration> {
         Some(process::cpu_time(self.id()?))
     }
 
-    /// What it answers over HTTP, whatever the status.
+    /// Sends a GET request and returns the response body, regardless of the status.
     pub(crate) fn get(&self, path: &str) -> io::Result<String> {
         let nowhere = || io::Error::other(format!("{} has no HTTP port", self.name));
         get(self.http.ok_or_else(nowhere)?, path)
     }
 
-    /// A number that it counts.
+    /// Reads one metric.
     pub(crate) fn metric(&self, name: &str) -> io::Result<u64> {
         let text = self.get("/metrics")?;
         let sample = text.lines().find_map(|line| {
@@ -204,8 +206,8 @@ impl Target {
         sample.ok_or_else(|| io::Error::other(format!("{} does not count {name}", self.name)))
     }
 
-    /// Asks its data port something and reads the answer to its end; says how long that was, and when it began. Leaves, with an error of its own kind, as
-    /// soon as it `is_over`.
+    /// Sends a raw HTTP request to the data port and reads the whole response. Returns its size and
+    /// the time to the first byte. Fails with `Interrupted` as soon as `is_over` is set.
     pub(crate) fn ask(
         &self,
         question: &[u8],
@@ -243,7 +245,7 @@ impl Target {
     }
 }
 
-/// What is answered over HTTP there, whatever the status.
+/// Sends a GET request and returns the response body, regardless of the status.
 pub(crate) fn get(address: SocketAddr, path: &str) -> io::Result<String> {
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(START_MAX))?;
@@ -254,7 +256,7 @@ pub(crate) fn get(address: SocketAddr, path: &str) -> io::Result<String> {
     Ok(body.unwrap_or_default().to_owned())
 }
 
-/// A server that was executed and has not said yet that it is ready.
+/// A server that was started but is not ready yet.
 #[derive(Debug)]
 pub(crate) struct Starting {
     name: String,
@@ -264,7 +266,7 @@ pub(crate) struct Starting {
 }
 
 impl Starting {
-    /// Waits until it serves.
+    /// Waits until the server is ready.
     pub(crate) fn ready(self) -> io::Result<Target> {
         let name = self.name;
         let start = self.heard.ready();
@@ -281,7 +283,8 @@ impl Starting {
     }
 }
 
-/// Beside the programs: the directory for temporary files may be memory, where a journal costs nothing.
+/// Creates a data directory next to the executable. The system's temporary directory may be tmpfs,
+/// where the journal would cost nothing.
 pub(crate) fn data_directory() -> io::Result<TempDir> {
     let this = std::env::current_exe()?;
     let here = this.parent().unwrap_or(Path::new("."));
@@ -295,7 +298,7 @@ fn not_started(kind: Kind, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{name} did not start: {error}"))
 }
 
-/// A process of ours; ends with this value, and with this program however that ends.
+/// A child process. It is killed on drop, and when this program exits for any reason.
 #[derive(Debug)]
 struct Server(Child);
 
@@ -309,7 +312,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // It holds nothing that anyone needs after the measurement.
+        // Its state is not needed after the measurement.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
@@ -320,7 +323,7 @@ impl Drop for Server {
     reason = "what a process does between fork and exec is only safe if it allocates nothing and takes no lock"
 )]
 fn end_with_this_program(command: &mut Command) {
-    // SAFETY: one system call and nothing else.
+    // SAFETY: the closure makes one system call and nothing else.
     unsafe {
         command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?));
     }
@@ -344,7 +347,7 @@ fn start_ours(
             command.env("ROLLCALL__NODE__RUNTIME", "epoll");
             command
         }
-        Kind::Sealed => sealed(without_nacos(rollcall(&binary()?, cores, data)), data)?,
+        Kind::Tls => sealed(without_nacos(rollcall(&binary()?, cores, data)), data)?,
         Kind::Other => rollcall(&other()?, cores, data),
         Kind::ForNacos | Kind::ForWatchers => {
             let mut command = rollcall(&binary()?, cores, data);
@@ -385,7 +388,7 @@ fn start_peer(kind: Kind, seats: Seats, data: &TempDir) -> io::Result<(Server, A
     Ok((process, address))
 }
 
-/// With certificates that it makes by itself.
+/// Enables TLS with certificates generated by `rollcall tls init`.
 fn sealed(mut command: Command, data: &TempDir) -> io::Result<Command> {
     let folder = data.path().join("tls");
     let mut certify = Command::new(binary()?);
@@ -400,7 +403,8 @@ fn sealed(mut command: Command, data: &TempDir) -> io::Result<Command> {
     Ok(command)
 }
 
-/// Its port is one, and the nodes of a bench are many. Older builds know no such key.
+/// Disables the Nacos and DNS listeners, whose default ports would conflict between nodes. Older
+/// builds do not know these keys.
 fn without_nacos(mut command: Command) -> Command {
     command.env("ROLLCALL__NACOS__GRPC", "off");
     command.env("ROLLCALL__NACOS__HTTP", "off");
@@ -436,8 +440,8 @@ fn yardstick(kind: Kind) -> io::Result<Command> {
     Ok(command)
 }
 
-/// `ROLLCALL_BINARY`, or what cargo builds with the profile of this program: that may take minutes. It is done once, so that all servers of a run are
-/// of one build.
+/// Returns `ROLLCALL_BINARY`, or builds the server with this program's profile, which can take
+/// minutes. It is built only once, so all servers of a run use the same build.
 pub(crate) fn binary() -> io::Result<PathBuf> {
     static BUILT: OnceLock<PathBuf> = OnceLock::new();
     if let Some(binary) = std::env::var_os("ROLLCALL_BINARY") {

@@ -1,4 +1,5 @@
-//! How long things took, and what happened when: how many events, and the slowest of them, in short slots of the measured time.
+//! Latency histograms, and timelines with the event count and maximum latency per short time
+//! bucket.
 
 use std::time::{Duration, Instant};
 
@@ -6,20 +7,20 @@ use hdrhistogram::Histogram;
 
 use crate::report::Moments;
 
-/// Short enough to show a stall, long enough to hold events.
+/// The bucket width: short enough to show a stall, long enough to contain events.
 const SLOT: Duration = Duration::from_millis(50);
 
-/// No times yet; they may lie between a microsecond and a minute and are kept to three digits.
+/// Creates an empty histogram of nanoseconds, from 1 µs to 1 minute with three significant digits.
 pub(crate) fn times() -> Histogram<u64> {
     Histogram::new_with_bounds(1_000, 60_000_000_000, 3).expect("a valid range")
 }
 
-/// A duration as histograms keep it.
+/// Converts a duration to nanoseconds, the unit of the histograms.
 pub(crate) fn nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// The events of one server over all its turns.
+/// The events of one server over all its rounds.
 #[derive(Debug, Default)]
 pub(crate) struct Timeline {
     turns: Vec<Turn>,
@@ -38,7 +39,7 @@ struct Slot {
 }
 
 impl Timeline {
-    /// Begins a turn: what happens until the next belongs together.
+    /// Starts a new round.
     pub(crate) fn begin(&mut self) {
         self.turns.push(Turn {
             start: Instant::now(),
@@ -46,7 +47,8 @@ impl Timeline {
         });
     }
 
-    /// Counts an event that took so long and ended now; before the first turn nothing counts.
+    /// Records an event that took `nanos` and ended at `now`. Events before the first round are
+    /// ignored.
     pub(crate) fn record(&mut self, now: Instant, nanos: u64) {
         let Some(turn) = self.turns.last_mut() else {
             return;
@@ -66,7 +68,7 @@ impl Timeline {
         self.moments(name, |slot| Some(slot.count as f64 / SLOT.as_secs_f64()))
     }
 
-    /// Milliseconds of the slowest event of each slot that had one.
+    /// The maximum latency of each non-empty bucket, in milliseconds.
     pub(crate) fn slowest_ms(&self, name: &str) -> Moments {
         self.moments(name, |slot| {
             (slot.count > 0).then(|| slot.slowest_nanos as f64 / 1e6)
@@ -75,7 +77,7 @@ impl Timeline {
 
     fn moments(&self, name: &str, value: impl Fn(&Slot) -> Option<f64>) -> Moments {
         let line = |turn: &Turn| {
-            // The last slot is not whole.
+            // Skip the last bucket, which is incomplete.
             let whole = turn.slots.len().saturating_sub(1).max(1);
             let slots = turn.slots.iter().take(whole).enumerate();
             let at = |place: usize| {

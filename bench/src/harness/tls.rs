@@ -1,4 +1,5 @@
-//! TLS as the clients of the load generator speak it: what it costs a server is measured, not whom it lets in.
+//! The load generator's TLS client. It measures the server's TLS cost and does not verify
+//! certificates.
 
 use std::io::{self, Read, Write};
 use std::sync::{Arc, OnceLock};
@@ -8,11 +9,12 @@ use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, Error, SignatureScheme};
 
-/// One client's side of a conversation.
+/// The client side of a TLS connection.
 pub(crate) struct Sealed(Box<ClientConnection>);
 
 impl Sealed {
-    /// A new one. Clients come back with what they were given before, as those of one application do.
+    /// Creates a connection. All connections share a session cache and resume sessions, like the
+    /// clients of one application.
     pub(crate) fn new() -> io::Result<Self> {
         static CONFIG: OnceLock<Arc<ClientConfig>> = OnceLock::new();
         let config = CONFIG.get_or_init(|| {
@@ -30,7 +32,7 @@ impl Sealed {
         Ok(Self(Box::new(connection.map_err(io::Error::other)?)))
     }
 
-    /// Says a text; gives what is to be sent for it, and before it.
+    /// Encrypts plaintext and returns all records that are ready to send.
     pub(crate) fn say(&mut self, text: &[u8]) -> io::Result<Vec<u8>> {
         self.0.writer().write_all(text)?;
         self.unsent()
@@ -44,7 +46,8 @@ impl Sealed {
         Ok(records)
     }
 
-    /// Appends what the server said with these records to `text`; gives what is to be sent because of them.
+    /// Decrypts `records` and appends the plaintext to `text`. Returns the records to send in
+    /// response.
     pub(crate) fn hear(&mut self, mut records: &[u8], text: &mut Vec<u8>) -> io::Result<Vec<u8>> {
         while !records.is_empty() {
             self.0.read_tls(&mut records)?;
@@ -58,7 +61,7 @@ impl Sealed {
     }
 }
 
-/// Takes whoever answers for the server.
+/// A verifier that accepts any server certificate.
 #[derive(Debug)]
 struct Anybody(Arc<CryptoProvider>);
 

@@ -1,4 +1,5 @@
-//! What clients say and what they expect to hear, prepared so that the load generator neither encodes nor decodes in its inner loop.
+//! Prepared Bolt requests and expected pushes, so that the load generator's inner loop neither
+//! encodes nor decodes.
 
 use std::iter;
 
@@ -14,31 +15,31 @@ use rollcall_core::protocol::sofa::{
 pub(crate) const ZONE: &str = "DEFAULT_ZONE";
 pub(crate) const GROUP: &str = "SOFA";
 const APP: &str = "bench";
-/// An IPv4 address and a port.
+/// The size of an IPv4 address and a port.
 const ADDRESS_LEN: usize = 6;
-/// A canonical UUID without its dashes, in bytes instead of digits.
+/// The size of a UUID in binary form.
 const UUID_LEN: usize = 16;
 const TIMEOUT_MS: i32 = 1_000;
-/// Where a frame of version 1 has its request id.
+/// The offset of the request id in a version 1 frame.
 const REQUEST_ID_AT: usize = 5;
 /// Length of a canonical UUID, the form of all registration ids.
 const REGISTER_ID_LEN: usize = 36;
 
-/// A registration id in the form clients use, which tells publishers and subscribers of any number apart.
+/// Returns a registration id in UUID form that is unique for each `kind` and `number`.
 pub(crate) fn register_id(kind: u16, number: usize) -> String {
-    // Clients draw theirs: they begin differently, and come in no order.
+    // Real ids are random, so scramble the prefix to avoid a sorted order.
     let drawn = (number as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
     format!("{drawn:08x}-0000-4000-{kind:04x}-{number:012x}")
 }
 
-/// Who registers what.
+/// A publisher or subscriber registration.
 #[derive(Clone, Debug)]
 pub(crate) struct Registration {
     /// The service.
     pub(crate) data_id: String,
-    /// The client's name for the registration.
+    /// The client's id for the registration.
     pub(crate) register_id: String,
-    /// Counts what the client said about it.
+    /// The registration's version, which the client increments on every change.
     pub(crate) version: i64,
 }
 
@@ -56,13 +57,14 @@ impl Registration {
         }
     }
 
-    /// Bytes of what nobody could leave out to know it again: its names, its id as the UUID it is, the client's address, and this text.
+    /// The minimum size of the registration's data: its names, its id as a binary UUID, the
+    /// client's address and `text`.
     pub(crate) fn own_len(&self, text: &str) -> usize {
         let names = [self.data_id.as_str(), GROUP, ZONE, APP];
         names.map(str::len).iter().sum::<usize>() + UUID_LEN + ADDRESS_LEN + text.len()
     }
 
-    /// Appends the frame that publishes these texts.
+    /// Appends a frame that publishes `boxes`.
     pub(crate) fn publish(&self, request_id: u32, boxes: &Boxes, out: &mut Vec<u8>) {
         let message = PublisherRegister {
             base: self.base(),
@@ -71,12 +73,12 @@ impl Registration {
         head(request_id, publisher_register::CLASS).write(out, |out| message.encode(out));
     }
 
-    /// Appends the frame that subscribes within the data center.
+    /// Appends a frame that subscribes with data center scope.
     pub(crate) fn subscribe(&self, request_id: u32, out: &mut Vec<u8>) {
         self.subscribe_in(Scope::DataCenter, request_id, out);
     }
 
-    /// Appends the frame that subscribes and looks this far.
+    /// Appends a frame that subscribes with the given scope.
     pub(crate) fn subscribe_in(&self, scope: Scope, request_id: u32, out: &mut Vec<u8>) {
         let message = SubscriberRegister {
             base: self.base(),
@@ -97,14 +99,15 @@ fn head(request_id: u32, class: &str) -> Head<'_> {
     Head::request(Protocol::V1, request_id, TIMEOUT_MS, class)
 }
 
-/// A text of `bytes` that differs from change to change.
+/// Returns a value of length `bytes` (at least 16) that is unique for each change.
 pub(crate) fn text(change: u64, bytes: usize) -> String {
     let mut text = format!("{change:016x}");
     text.extend(iter::repeat_n('x', bytes.saturating_sub(text.len())));
     text
 }
 
-/// A push in version 1 with all that is looked at in one so long: nothing of what it lists.
+/// Builds a stand-in for a version 1 push that is too large to decode. It has the request id but no
+/// content.
 pub(crate) fn push_of_a_long_list(frame: &[u8]) -> Frame<'_> {
     let mut request_id = [0; 4];
     request_id.copy_from_slice(&frame[REQUEST_ID_AT..][..4]);
@@ -121,14 +124,14 @@ pub(crate) fn push_of_a_long_list(frame: &[u8]) -> Frame<'_> {
     }
 }
 
-/// Appends a prepared frame under a request id.
+/// Appends a prepared frame with the given request id.
 pub(crate) fn append_as(out: &mut Vec<u8>, frame: &[u8], request_id: u32) {
     let at = out.len() + REQUEST_ID_AT;
     out.extend_from_slice(frame);
     out[at..][..4].copy_from_slice(&request_id.to_be_bytes());
 }
 
-/// The acknowledgement of a push, as all clients send it, to be sent with [`append_as`].
+/// Returns the standard acknowledgement of a push, to be sent with [`append_as`].
 pub(crate) fn acknowledgement() -> Vec<u8> {
     let head = Head {
         protocol: Protocol::V1,
@@ -148,7 +151,7 @@ pub(crate) fn acknowledgement() -> Vec<u8> {
     out
 }
 
-/// The content of a push of these texts, for one subscriber.
+/// Encodes the content of a push of `boxes` to one subscriber.
 pub(crate) fn push_content(
     data_id: &str,
     register_id: &str,
@@ -179,7 +182,7 @@ fn push_list(boxes: &Boxes) -> Vec<u8> {
     received_data::encode_body(iter::once((ZONE, iter::once(boxes))))
 }
 
-/// How a push of a service to one subscriber begins, up to its list.
+/// A template of a service's push to one subscriber, up to the list.
 #[derive(Debug)]
 pub(crate) struct Opening {
     bytes: Vec<u8>,
@@ -187,18 +190,18 @@ pub(crate) struct Opening {
     register_id_at: usize,
 }
 
-/// A push that was taken apart without decoding it.
+/// The parts of a push, extracted without decoding it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Opened<'a> {
-    /// Its version.
+    /// The datum version.
     pub(crate) version: i64,
-    /// Its list.
+    /// The encoded list.
     pub(crate) list: &'a [u8],
     register_id: &'a [u8],
 }
 
 impl Opening {
-    /// As our own codec writes it.
+    /// Builds the template with Rollcall's own encoder.
     pub(crate) fn new(data_id: &str) -> Self {
         let register_id = register_id(0xffff, 0);
         let version = 0x1122_3344_5566_7788;
@@ -216,7 +219,7 @@ impl Opening {
         }
     }
 
-    /// The parts of a push of this service; nothing if it begins otherwise.
+    /// Splits a push into its parts. Returns `None` if it does not match the template.
     pub(crate) fn open<'a>(&self, content: &'a [u8]) -> Option<Opened<'a>> {
         let (prefix, list) = content.split_at_checked(self.bytes.len())?;
         let behind_version = self.version_at + 8;
@@ -235,19 +238,19 @@ impl Opening {
 }
 
 impl Opened<'_> {
-    /// Whether it is for this subscriber alone.
+    /// Whether the push is addressed to exactly this subscriber.
     pub(crate) fn is_for(&self, register_id: &str) -> bool {
         self.register_id == register_id.as_bytes()
     }
 }
 
-/// How long the list of a push is in which so many publishers have these texts each.
+/// Returns the encoded length of a list in which each of `publishers` has published `boxes`.
 pub(crate) fn list_len(boxes: &Boxes, publishers: usize) -> usize {
     let publishers = iter::repeat_n(boxes, publishers);
     received_data::body_len(iter::once((ZONE, publishers)))
 }
 
-/// What every subscriber of a service must be shown.
+/// The list that every subscriber of a service must receive.
 #[derive(Debug)]
 pub(crate) struct Expected {
     opening: Opening,
@@ -256,7 +259,7 @@ pub(crate) struct Expected {
 }
 
 impl Expected {
-    /// The complete list of a service that one publisher fills.
+    /// Expects a list with a single publisher.
     pub(crate) fn new(data_id: &str, boxes: Boxes) -> Self {
         Self {
             opening: Opening::new(data_id),
@@ -265,13 +268,13 @@ impl Expected {
         }
     }
 
-    /// The version of a push that shows exactly this to the subscriber; nothing if it shows something else.
+    /// Returns the version of a push if it carries exactly this list for the subscriber.
     pub(crate) fn version_of(&self, content: &[u8], register_id: Option<&str>) -> Option<i64> {
         self.version_if_same_bytes(content, register_id)
             .or_else(|| self.version_if_same_meaning(content, register_id))
     }
 
-    /// The push as our own codec writes it, which needs no decoding.
+    /// The fast path: compares bytes with the output of Rollcall's own encoder.
     fn version_if_same_bytes(&self, content: &[u8], register_id: Option<&str>) -> Option<i64> {
         let push = self.opening.open(content)?;
         let is_same = push.list == self.list && register_id.is_none_or(|id| push.is_for(id));

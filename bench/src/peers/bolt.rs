@@ -1,4 +1,4 @@
-//! SOFABolt with Hessian: Rollcall, its yardsticks, and SOFARegistry.
+//! The Bolt client, for Rollcall, the baseline servers and SOFARegistry.
 
 use std::io;
 
@@ -19,12 +19,12 @@ pub(super) struct Bolt {
     kind: Kind,
     acknowledgement: Vec<u8>,
     register_ids: Vec<String>,
-    /// Nothing before the first change.
+    /// `None` before the first change.
     expected: Option<Expected>,
 }
 
 impl Bolt {
-    /// So many subscribers, with their connections numbered from 1.
+    /// Creates the clients. Subscriber connections are numbered from 1.
     pub(super) fn new(kind: Kind, subscribers: usize) -> Self {
         Self {
             kind,
@@ -36,7 +36,8 @@ impl Bolt {
         }
     }
 
-    /// SOFARegistry refuses a registration that comes before it has noted the connection, on another of its threads. Its clients try again.
+    /// SOFARegistry refuses a registration that arrives before another thread has recorded the
+    /// connection. Its clients retry.
     fn may_try_again(&self, connection: usize) -> bool {
         self.kind == Kind::Sofaregistry && connection != PUBLISHER && self.expected.is_none()
     }

@@ -1,4 +1,5 @@
-//! etcd through its JSON gateway, which is HTTP/1.1: a watch is a request whose answer never ends, one line per event, each with the value.
+//! The etcd client, over the HTTP/1.1 JSON gateway. A watch is a streaming response with one line
+//! per event, which includes the value.
 
 use std::io;
 
@@ -14,15 +15,15 @@ const KEY: &str = "com.example.Fanout";
 /// Clients of one key.
 #[derive(Debug, Default)]
 pub(super) struct Etcd {
-    /// The newest text, as the gateway writes it.
+    /// The latest value, in the gateway's Base64 encoding.
     value: String,
-    /// Which subscribers have the head of their answer.
+    /// Whether each subscriber has received its response headers.
     is_watching: Vec<bool>,
     line: Vec<u8>,
 }
 
 impl Etcd {
-    /// An event, in one chunk or several: the last of them ends with the line.
+    /// Parses one event, which spans one or more chunks and ends with a newline.
     fn event(&mut self, bytes: &[u8]) -> io::Result<Option<(Heard, usize)>> {
         self.line.clear();
         let mut at = 0;

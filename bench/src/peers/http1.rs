@@ -1,17 +1,17 @@
-//! Answers in HTTP/1.1, as far as measured servers give them: whole, or in chunks that come over time.
+//! A minimal HTTP/1.1 response parser for the measured servers: fixed-length and chunked bodies.
 
 use std::io;
 
 use super::{first_line, invalid, number};
 
-/// The head of an answer.
+/// A parsed response head.
 pub(super) struct Head {
     pub(super) len: usize,
-    /// Nothing where the answer comes in chunks.
+    /// `None` for a streamed response.
     pub(super) content_len: Option<usize>,
 }
 
-/// The head that bytes begin with, if it is complete; an error unless it says that all is well.
+/// Parses the response head, if it is complete. Fails unless the status is 200.
 pub(super) fn head(bytes: &[u8]) -> io::Result<Option<Head>> {
     let end = bytes.windows(4).position(|window| window == b"\r\n\r\n");
     let Some(end) = end else {
@@ -29,7 +29,7 @@ pub(super) fn head(bytes: &[u8]) -> io::Result<Option<Head>> {
     }))
 }
 
-/// The data of the chunk that bytes begin with, and its length with its frame.
+/// Returns the data of the first complete chunk, and its length including framing.
 pub(super) fn chunk(bytes: &[u8]) -> io::Result<Option<(&[u8], usize)>> {
     let Some((line, head)) = first_line(bytes) else {
         return Ok(None);

@@ -1,5 +1,5 @@
-//! As much of HTTP/2 as a gRPC client needs that never has more than a few calls under way: frames, calls, messages. What the server's headers
-//! say is not read; a call that fails says nothing else, and that is noticed.
+//! Minimal HTTP/2 for a gRPC client with few concurrent calls. Response headers are not decoded: a
+//! failed call is detected by the absence of a message.
 
 use std::io;
 
@@ -17,17 +17,18 @@ pub(super) const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 const PADDED: u8 = 8;
 const HEAD_LEN: usize = 9;
-/// The longest frame that a server must take.
+/// The largest frame that every server must accept.
 const FRAME_MAX: usize = 16 << 10;
-/// The largest window there is: a run never receives as much on one connection, so that it is granted once.
+/// The maximum flow-control window. No run receives this much on one connection, so it is granted
+/// only once.
 const WINDOW: u32 = (1 << 31) - 1;
-/// What a window is before anything is granted.
+/// The default flow-control window.
 const WINDOW_FIRST: u32 = (1 << 16) - 1;
 const INITIAL_WINDOW_SIZE: u16 = 4;
-/// One byte that says that a message is not compressed, and its length.
+/// The gRPC message prefix: a compression flag and the length.
 const MESSAGE_HEAD_LEN: usize = 5;
 
-/// A frame of any kind.
+/// An HTTP/2 frame.
 #[derive(Debug)]
 pub(super) struct Frame<'a> {
     pub(super) kind: u8,
@@ -42,7 +43,7 @@ impl Frame<'_> {
     }
 }
 
-/// The frame that bytes begin with, if it is complete, and its length.
+/// Returns the first frame in `bytes` and its length, if it is complete.
 pub(super) fn first_frame(bytes: &[u8]) -> io::Result<Option<(Frame<'_>, usize)>> {
     let Some(head) = bytes.first_chunk::<HEAD_LEN>() else {
         return Ok(None);
@@ -65,7 +66,7 @@ pub(super) fn first_frame(bytes: &[u8]) -> io::Result<Option<(Frame<'_>, usize)>
     Ok(Some((frame, end)))
 }
 
-/// Appends what a client says first.
+/// Appends the connection preface and the window settings.
 pub(super) fn preface(out: &mut Vec<u8>) {
     out.extend_from_slice(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n");
     let mut window = INITIAL_WINDOW_SIZE.to_be_bytes().to_vec();
@@ -75,9 +76,10 @@ pub(super) fn preface(out: &mut Vec<u8>) {
     frame(WINDOW_UPDATE, 0, 0, &more.to_be_bytes(), out);
 }
 
-/// Appends the begin of a call.
+/// Appends the HEADERS frame that starts a call.
 pub(super) fn call(stream: u32, path: &str, out: &mut Vec<u8>) {
-    // By number in HPACK's static table: method POST, scheme http; then names by number with a value; then one with both.
+    // HPACK: indexed fields for method POST and scheme http, then indexed names with literal
+    // values, then one fully literal field.
     let mut block = vec![0x83, 0x86];
     text(&[0x04], path, &mut block);
     text(&[0x01], "localhost", &mut block);
@@ -87,8 +89,8 @@ pub(super) fn call(stream: u32, path: &str, out: &mut Vec<u8>) {
     frame(HEADERS, END_HEADERS, stream, &block, out);
 }
 
-/// Appends a message of a call, and perhaps the end of this side of it. It must fit the window that the server grants, which servers have
-/// full again when they have answered; r-nacos grants 1 MiB.
+/// Appends a message and ends the stream if `is_last`. The message must fit the server's
+/// flow-control window, which servers have refilled by the time they respond. r-nacos grants 1 MiB.
 pub(super) fn message(stream: u32, bytes: &[u8], is_last: bool, out: &mut Vec<u8>) {
     let mut message = vec![0];
     let len = u32::try_from(bytes.len()).expect("messages are small");
@@ -101,7 +103,7 @@ pub(super) fn message(stream: u32, bytes: &[u8], is_last: bool, out: &mut Vec<u8
     }
 }
 
-/// The message that the data of a call begins with, if it is complete, and its length with its head.
+/// Returns the first complete gRPC message in `data`, and its length including the prefix.
 pub(super) fn first_message(data: &[u8]) -> Option<(&[u8], usize)> {
     let len = data.get(1..)?.first_chunk()?;
     let end = MESSAGE_HEAD_LEN + usize::try_from(u32::from_be_bytes(*len)).expect("32 bits");
@@ -117,7 +119,7 @@ pub(super) fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8], out: &mut 
     out.extend_from_slice(payload);
 }
 
-/// Appends a short text behind its length, as it is.
+/// Appends `before`, then a short length-prefixed string without Huffman coding.
 fn text(before: &[u8], text: &str, block: &mut Vec<u8>) {
     block.extend_from_slice(before);
     block.push(u8::try_from(text.len()).expect("a short text"));

@@ -1,5 +1,7 @@
-//! Clients of Nacos 2 by gRPC, of the product or of r-nacos: a service whose instances have the text in their metadata, in parts. What comes is
-//! the whole service, on a stream that the server pushes on; its clients acknowledge. By HTTP they say every few seconds that they live.
+//! Nacos clients for Rollcall and r-nacos: Nacos 2 over gRPC, and heartbeats over HTTP.
+//!
+//! The published value is split across the metadata of a service's instances. The server pushes the
+//! whole service on a stream, and clients acknowledge each push.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,7 +19,7 @@ use crate::harness::target::Target;
 
 const SERVICE: &str = "com.example.Fanout";
 const GROUP: &str = "DEFAULT_GROUP";
-/// The stream on which the server pushes, the first of every connection.
+/// The push stream, which is the first stream of every connection.
 const PUSHES: u32 = 1;
 /// Clients of one service.
 #[derive(Debug, Default)]
@@ -30,17 +32,17 @@ pub(super) struct Nacos {
 
 #[derive(Debug, Default)]
 struct Connection {
-    /// Whether the server knows it: before, it refuses every request.
+    /// Whether the server has registered the connection. Until then it refuses every request.
     is_open: bool,
-    /// What is said when it does.
+    /// Requests held back until the connection is open.
     waiting: Vec<u8>,
     calls: u32,
-    /// The data of each call, from its last whole message on.
+    /// The unparsed data of each stream.
     data: BTreeMap<u32, Vec<u8>>,
 }
 
 impl Connection {
-    /// Appends a call of its own for this request, or keeps it until the server knows the connection.
+    /// Appends the request as a unary call, or holds it back until the connection is open.
     fn ask(&mut self, kind: &str, request: &Json, out: &mut Vec<u8>) {
         self.calls += 1;
         let stream = PUSHES + 2 * self.calls;
@@ -49,7 +51,7 @@ impl Connection {
         message(stream, &payload(kind, request), true, out);
     }
 
-    /// A call begins to be answered, or is over.
+    /// Handles the response headers or trailers of a call.
     fn on_headers(&mut self, frame: &Frame<'_>, out: &mut Vec<u8>) -> io::Result<Heard> {
         let is_begun = self.data.contains_key(&frame.stream);
         if frame.has(END_STREAM) {
@@ -91,7 +93,7 @@ impl Connection {
 }
 
 impl Nacos {
-    /// Clients of a service with so many instances.
+    /// Creates clients for a service with the given number of instances.
     pub(super) fn new(instances: usize) -> Self {
         Self {
             instances,
@@ -105,7 +107,7 @@ impl Nacos {
         open(out);
     }
 
-    /// Appends the registration of all instances, each with its part of the text if there is one.
+    /// Appends the registration of all instances, each with its part of `text`, if given.
     fn register(&mut self, text: Option<&str>, out: &mut Vec<u8>) {
         let part = |number: usize| {
             let text = text?;
@@ -140,7 +142,8 @@ impl Nacos {
 impl Dialect for Nacos {
     fn greet(&mut self, out: &mut Vec<u8>) {
         self.open(PUBLISHER, out);
-        // Metadata that an instance has from the first it keeps for ever; an instance that has none then may change it.
+        // Metadata from an instance's first registration is kept forever. Register without any, so
+        // that it can change later.
         self.register(None, out);
     }
 
@@ -158,7 +161,7 @@ impl Dialect for Nacos {
         self.register(Some(text), out);
     }
 
-    /// Whoever is silent for 20 s is asked whether it lives, and gone 3 s later.
+    /// The server probes a client after 20 s of silence and drops it 3 s later.
     fn must_ping(&self) -> bool {
         true
     }
@@ -216,7 +219,8 @@ fn on_message(newest: &Newest, kind: &[u8], body: &[u8], out: &mut Vec<u8>) -> i
     }
 }
 
-/// Looks for what matters in a list without reading all of it: that would take longer than the server takes to send it.
+/// Scans a push for the relevant fields. Parsing all of it would take longer than the server needs
+/// to send it.
 fn on_push(newest: &Newest, body: &[u8], out: &mut Vec<u8>) -> io::Result<Heard> {
     let number = behind(br#""requestId":""#, body).map_or("", |it| until_quote(it));
     answer(
@@ -252,7 +256,7 @@ fn until_quote(bytes: &[u8]) -> &str {
     std::str::from_utf8(&bytes[..end]).unwrap_or_default()
 }
 
-/// Appends what a client says first.
+/// Appends the connection preface and the setup request.
 fn open(out: &mut Vec<u8>) {
     preface(out);
     call(PUSHES, "/BiRequestStream/requestBiStream", out);
@@ -261,7 +265,7 @@ fn open(out: &mut Vec<u8>) {
     message(PUSHES, &setup, false, out);
 }
 
-/// An instance as clients register it.
+/// Builds the JSON of an instance registration.
 fn instance(number: usize, service: &str, metadata: Json) -> Json {
     json!({
         "ip": format!("10.0.0.{}", number + 10), "port": 12200, "weight": 1.0, "healthy": true, "enabled": true, "ephemeral": true,
@@ -269,13 +273,14 @@ fn instance(number: usize, service: &str, metadata: Json) -> Json {
     })
 }
 
-/// Appends the answer to what the server asked.
+/// Appends the response to a server request.
 fn answer(kind: &str, asked: &Json, out: &mut Vec<u8>) {
     let answer = json!({"resultCode": 200, "errorCode": 0, "success": true, "requestId": asked["requestId"]});
     message(PUSHES, &payload(kind, &answer), false, out);
 }
 
-/// Metadata with the type in field 3, then a body with the JSON in field 2; they are fields 2 and 3 themselves.
+/// Encodes a Nacos `Payload`. Field 2 is the metadata, with the type in its field 3. Field 3 is the
+/// body, with the JSON in its field 2.
 fn payload(kind: &str, json: &Json) -> Vec<u8> {
     let (mut metadata, mut body, mut out) = (Vec::new(), Vec::new(), Vec::new());
     field(3, kind.as_bytes(), &mut metadata);
@@ -285,14 +290,14 @@ fn payload(kind: &str, json: &Json) -> Vec<u8> {
     out
 }
 
-/// The type and the JSON of a message.
+/// Extracts the type and the JSON body of a payload.
 fn fields_of(payload: &[u8]) -> io::Result<(&[u8], &[u8])> {
     let metadata = find(2, payload)?;
     let body = find(3, payload)?;
     Ok((find(3, metadata)?, find(2, body)?))
 }
 
-/// Appends a field of bytes in the encoding of protocol buffers.
+/// Appends a length-delimited protobuf field.
 fn field(number: u8, bytes: &[u8], out: &mut Vec<u8>) {
     out.push(number << 3 | BYTES);
     let mut len = bytes.len();
@@ -304,10 +309,10 @@ fn field(number: u8, bytes: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(bytes);
 }
 
-/// The kind of a field that has a length.
+/// The protobuf wire type of length-delimited fields.
 const BYTES: u8 = 2;
 
-/// The first field of this number; nothing but fields of bytes is expected before it.
+/// Returns the first field with the given number. All fields before it must be length-delimited.
 fn find(wanted: u8, mut message: &[u8]) -> io::Result<&[u8]> {
     while let Some((&tag, rest)) = message.split_first() {
         let mut len = 0;
@@ -332,7 +337,8 @@ fn find(wanted: u8, mut message: &[u8]) -> io::Result<&[u8]> {
     Ok(&[])
 }
 
-/// Clients that register an instance again and again, each time with another text: prepared, so that only a few digits change.
+/// Clients that re-register an instance with a different value each time. Requests are prepared,
+/// and only a few digits change.
 #[derive(Debug)]
 pub(crate) struct Registrations {
     connections: Vec<Registering>,
@@ -340,23 +346,23 @@ pub(crate) struct Registrations {
 
 #[derive(Debug)]
 struct Registering {
-    /// A whole call. Its stream is named in the heads of both frames.
+    /// A complete encoded call. The stream id appears in both frame headers.
     call: Vec<u8>,
     streams_at: [usize; 2],
     number_at: usize,
     calls: u32,
     is_open: bool,
-    /// It was asked before the server knew the connection.
+    /// Whether a request is waiting for the connection to open.
     waits: bool,
 }
 
-/// What stands in the place of the digits.
+/// The placeholder for the changing digits.
 const NUMBER: &str = "0000000000";
-/// Where the head of a frame has its stream.
+/// The offset of the stream id in a frame header.
 const STREAM_AT: usize = 5;
 
 impl Registrations {
-    /// Each with a service of its own.
+    /// Creates the connections, each with its own service.
     pub(crate) fn new(connections: usize) -> Self {
         let connections = (0..connections).map(|number| {
             let service = format!("com.example.Registration{number}");
@@ -451,14 +457,14 @@ fn has(bytes: &[u8], text: &[u8]) -> bool {
     memchr::memmem::find(bytes, text).is_some()
 }
 
-/// Clients that say by HTTP that an instance lives, each on a connection that stays.
+/// Clients that send instance heartbeats over persistent HTTP connections.
 #[derive(Debug)]
 pub(crate) struct Beats {
     beats: Vec<Vec<u8>>,
 }
 
 impl Beats {
-    /// Each of another instance of one service.
+    /// Creates the connections, each for a different instance of one service.
     pub(crate) fn new(connections: usize) -> Self {
         let beat = |number: usize| {
             let beat = format!(

@@ -1,18 +1,19 @@
-//! NATS: `SUB` and `PUB`. The message is the value; nothing is kept.
+//! The NATS client, using `SUB` and `PUB`. The message carries the value, and nothing is stored.
 
 use std::io;
 
 use super::{Dialect, Heard, Newest, first_line, invalid, number};
 
 const SUBJECT: &str = "com.example.Fanout";
-/// No answer to every command, as clients have it.
+/// Turns off per-command acknowledgements, as real clients do.
 const CONNECT: &[u8] = b"CONNECT {\"verbose\":false,\"pedantic\":false}\r\n";
 
 /// Clients of one subject.
 #[derive(Debug, Default)]
 pub(super) struct Nats {
     newest: Newest,
-    /// Which subscribers know that they are: the server answers their first ping behind the subscription.
+    /// Whether each subscription is confirmed. The response to the first ping after `SUB` confirms
+    /// it.
     is_ready: Vec<bool>,
 }
 
@@ -34,7 +35,7 @@ impl Dialect for Nats {
     }
 
     fn subscribe(&mut self, subscriber: usize, out: &mut Vec<u8>) {
-        // The publisher has nothing to become ready for.
+        // The publisher has no subscription to confirm.
         self.is_ready.resize(subscriber, true);
         self.is_ready.push(false);
         out.extend_from_slice(CONNECT);

@@ -1,4 +1,5 @@
-//! Redis: `SUBSCRIBE` and `PUBLISH`. The message is the value; nothing is kept.
+//! The Redis client, using `SUBSCRIBE` and `PUBLISH`. The message carries the value, and nothing is
+//! stored.
 
 use std::io;
 
@@ -13,7 +14,7 @@ pub(super) struct Redis {
 }
 
 impl Redis {
-    /// A reply of several parts: a confirmation or a message.
+    /// Parses an array reply: a subscription confirmation or a message.
     fn parts(&self, bytes: &[u8], head: usize, count: usize) -> io::Result<Option<(Heard, usize)>> {
         let mut parts = [&bytes[..0]; 3];
         if count != parts.len() {
@@ -39,7 +40,7 @@ impl Redis {
     }
 }
 
-/// A string or a number, and its length with its frame.
+/// Parses a bulk string or an integer. Returns it and its length including framing.
 fn part_of(bytes: &[u8]) -> io::Result<Option<(&[u8], usize)>> {
     let Some((line, head)) = first_line(bytes) else {
         return Ok(None);
@@ -80,7 +81,7 @@ impl Dialect for Redis {
         match line.split_first() {
             Some((b'*', count)) => self.parts(bytes, len, number(count)?),
             Some((b'+', b"PONG")) => Ok(Some((Heard::Pong, len))),
-            // How many subscribers a message was for.
+            // The reply to `PUBLISH`: the number of receivers.
             Some((b':', _)) => Ok(Some((Heard::Nothing, len))),
             _ => Err(invalid(String::from_utf8_lossy(line))),
         }

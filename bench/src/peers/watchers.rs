@@ -1,5 +1,5 @@
-//! Whoever has nothing but HTTP: a publisher that puts its provider anew, beside nine that stay, and watchers whose answer never ends. Each is sent
-//! the list, then who came and who went.
+//! Clients of the `/v1` HTTP API. The publisher updates one of ten providers. Watchers receive
+//! server-sent events: first the list, then added and removed providers.
 
 use std::collections::VecDeque;
 use std::io;
@@ -10,7 +10,7 @@ use super::http1::head;
 use super::{Dialect, Heard, Newest, PUBLISHER};
 
 const SERVICE: &str = "/v1/services/com.example.Fanout";
-/// What a watcher is told when nothing changes.
+/// The keepalive comment that watchers receive when nothing changes.
 const SIGN_OF_LIFE: &[u8] = b":";
 /// Providers that do not change.
 const OTHERS: usize = 9;
@@ -19,12 +19,12 @@ const OTHERS: usize = 9;
 #[derive(Debug, Default)]
 pub(super) struct Watchers {
     newest: Newest,
-    /// What each answer to the publisher will be, in turn.
+    /// The meaning of each pending response to the publisher, in order.
     awaited: VecDeque<Heard>,
     watchers: Vec<Watcher>,
 }
 
-/// How far a watcher is.
+/// The state of a watcher's connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Watcher {
     #[default]
@@ -44,7 +44,7 @@ impl Watchers {
         self.awaited.push_back(Heard::Nothing);
     }
 
-    /// An answer to the publisher.
+    /// Parses a response to the publisher.
     fn answer(&mut self, bytes: &[u8]) -> io::Result<Option<(Heard, usize)>> {
         let Some(head) = head(bytes)? else {
             return Ok(None);
@@ -57,7 +57,7 @@ impl Watchers {
         Ok(Some((heard.unwrap_or(Heard::Wrong), end)))
     }
 
-    /// An event, which ends with an empty line.
+    /// Parses an event, which ends with an empty line.
     fn event(&mut self, connection: usize, bytes: &[u8]) -> Option<(Heard, usize)> {
         let len = memmem::find(bytes, b"\n\n")? + 2;
         let event = &bytes[..len];

@@ -1,36 +1,39 @@
-//! ZooKeeper: a node with data and watches on it. What comes is a notice, which ends the watch; the subscriber reads the new value and watches
-//! again in one request, and has the change when it has read it.
+//! The ZooKeeper client: one znode with watches. A notification consumes the watch, so the
+//! subscriber reads the value and sets a new watch in one request. The change counts as delivered
+//! after that read.
 
 use std::io;
 
 use super::{Dialect, Heard, Newest, invalid};
 
 const NODE: &[u8] = b"/fanout";
-/// The longest that the server grants; nobody pings while other servers have their turns.
+/// The longest session timeout that the server grants. It must outlast the rounds of other servers
+/// without pings.
 const SESSION_MS: i32 = 3_600_000;
 const CREATE: i32 = 1;
 const READ: i32 = 4;
 const WRITE: i32 = 5;
 const PING: i32 = 11;
-/// The number of a notice, which answers no request.
+/// The xid of a watch notification.
 const NOTICE: i32 = -1;
-/// Every ping has this number.
+/// The xid of every ping.
 const PINGED: i32 = -2;
-/// Our own numbers of requests: one per kind tells what is answered.
+/// This client uses one fixed xid per kind of request, which identifies the response.
 const CREATED: i32 = 1;
 const WRITTEN: i32 = 2;
 const FIRST_READ: i32 = 3;
 const READ_AGAIN: i32 = 4;
-/// Every right for everyone.
+/// All ACL permissions.
 const ALL_RIGHTS: i32 = 31;
-/// Where a node's facts, behind its data, have the transaction that wrote it last.
+/// The offset of `mzxid`, the last modifying transaction, in the `Stat` that follows a znode's
+/// data.
 const WRITTEN_BY_AT: usize = 8;
 
-/// Clients of one node.
+/// Clients of one znode.
 #[derive(Debug, Default)]
 pub(super) struct Zookeeper {
     newest: Newest,
-    /// Which connections have their session.
+    /// Whether each connection has established its session.
     has_session: Vec<bool>,
 }
 
@@ -75,7 +78,8 @@ impl Zookeeper {
     fn session(&mut self, connection: usize, out: &mut Vec<u8>) {
         self.has_session.resize(connection + 1, false);
         framed(out, |out| {
-            // Version of the protocol, last transaction seen, length, no former session, its empty password, and no read-only server.
+            // Protocol version, last zxid seen, timeout, session id (none), empty password, and the
+            // read-only flag (off).
             out.extend_from_slice(&[0; 4 + 8]);
             out.extend_from_slice(&SESSION_MS.to_be_bytes());
             out.extend_from_slice(&[0; 8]);
@@ -95,7 +99,7 @@ impl Dialect for Zookeeper {
             out.extend_from_slice(&ALL_RIGHTS.to_be_bytes());
             bytes(b"world", out);
             bytes(b"anyone", out);
-            // It stays when its creator leaves.
+            // Flags: a persistent znode.
             out.extend_from_slice(&0_i32.to_be_bytes());
         });
     }
@@ -110,7 +114,7 @@ impl Dialect for Zookeeper {
         request(WRITTEN, WRITE, out, |out| {
             bytes(NODE, out);
             bytes(text.as_bytes(), out);
-            // Whatever is there.
+            // Match any version.
             out.extend_from_slice(&(-1_i32).to_be_bytes());
         });
     }
@@ -142,7 +146,7 @@ impl Dialect for Zookeeper {
     }
 }
 
-/// Appends the request for the value and a watch.
+/// Appends a request that reads the value and sets a watch.
 fn read(number: i32, out: &mut Vec<u8>) {
     request(number, READ, out, |out| {
         bytes(NODE, out);
@@ -158,7 +162,7 @@ fn request(number: i32, kind: i32, out: &mut Vec<u8>, body: impl FnOnce(&mut Vec
     });
 }
 
-/// Appends what `body` does, behind its length.
+/// Appends the output of `body` with a length prefix.
 fn framed(out: &mut Vec<u8>, body: impl FnOnce(&mut Vec<u8>)) {
     let start = out.len();
     out.extend_from_slice(&[0; 4]);
@@ -171,7 +175,7 @@ fn bytes(bytes: &[u8], out: &mut Vec<u8>) {
     framed(out, |out| out.extend_from_slice(bytes));
 }
 
-/// The data that a message begins with, and the transaction that wrote it.
+/// Returns the znode data at the start of `message`, and the zxid that wrote it.
 fn value(message: &[u8]) -> io::Result<(&[u8], i64)> {
     let len = usize::try_from(int(message, 0)?).unwrap_or(0);
     let facts = message.get(4 + len + WRITTEN_BY_AT..);

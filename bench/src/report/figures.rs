@@ -1,32 +1,32 @@
-//! Numbers as a reader can use them.
+//! Statistics and number formatting for reports.
 
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
 
-/// Milliseconds.
+/// Converts a duration to rounded milliseconds.
 pub(crate) fn ms(duration: Duration) -> f64 {
     rounded(duration.as_secs_f64() * 1e3)
 }
 
-/// Milliseconds below which this share of the times lies.
+/// Returns a quantile of a latency histogram, in milliseconds.
 pub(crate) fn quantile_ms(times: &Histogram<u64>, quantile: f64) -> f64 {
     rounded(times.value_at_quantile(quantile) as f64 / 1e6)
 }
 
-/// Three digits behind the point.
+/// Rounds to three decimal places.
 pub(crate) fn rounded(value: f64) -> f64 {
     (value * 1e3).round() / 1e3
 }
 
-/// The middle of some values; zero of none.
+/// Returns the median, or zero if there are no values.
 pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> f64 {
     let mut values: Vec<_> = values.into_iter().collect();
     values.sort_by(f64::total_cmp);
     values.get(values.len() / 2).copied().unwrap_or(0.0)
 }
 
-/// A length in the unit in which it is a small number.
+/// Formats a size in KiB if it is a multiple of 1,024, otherwise in bytes.
 pub(crate) fn bytes(bytes: usize) -> String {
     if bytes >= 1 << 10 && bytes.is_multiple_of(1 << 10) {
         format!("{} KiB", bytes >> 10)
@@ -35,7 +35,7 @@ pub(crate) fn bytes(bytes: usize) -> String {
     }
 }
 
-/// A number with three or more digits that count, and thousands set apart.
+/// Formats a number with about three significant digits and thousands separators.
 pub(crate) fn shown(value: f64) -> String {
     let digits = match value.abs() {
         size if size >= 100.0 => 0,

@@ -1,6 +1,6 @@
-//! What the columns of the tables mean.
+//! Descriptions of the table columns, shown on the HTML page.
 
-/// A column's name and one sentence about it; columns whose name says it all are not here.
+/// Column names with their descriptions. Self-explanatory columns are omitted.
 pub(super) const GLOSSARY: &[(&str, &str)] = &[
     (
         "semantics",
@@ -158,7 +158,7 @@ pub(super) const GLOSSARY: &[(&str, &str)] = &[
     ),
 ];
 
-/// What a column means.
+/// Returns the description of a column.
 pub(super) fn meaning(column: &str) -> Option<&'static str> {
     let entry = GLOSSARY.iter().find(|(name, _)| *name == column);
     entry.map(|(_, meaning)| *meaning)

@@ -1,4 +1,4 @@
-//! A number to reach, what was measured, and whether it was reached.
+//! Performance goals: a measurement, its bounds, and whether it meets them.
 
 use serde_json::{Map, Value as Json, json};
 
@@ -7,38 +7,38 @@ use super::figures::shown;
 
 const NOT_MEASURED: &str = "not measured: see the problems";
 
-/// One line of the table of numbers to reach.
+/// One row of the goals table.
 #[derive(Debug)]
 pub(crate) struct Goal {
     /// What is measured.
     pub(crate) measure: &'static str,
-    /// What came out.
+    /// The result.
     pub(crate) measured: Measured,
-    /// Stands behind the figures.
+    /// The suffix printed after each number.
     pub(crate) unit: &'static str,
-    /// What must be reached.
+    /// The required bound.
     pub(crate) must: Option<Bound>,
-    /// What would be better still.
+    /// The stretch goal.
     pub(crate) stretch: Option<Bound>,
 }
 
-/// What came out.
+/// The result of measuring a goal.
 #[derive(Debug)]
 pub(crate) enum Measured {
-    /// This number.
+    /// The measured value.
     Figure(f64),
-    /// Nothing, because what it needs is not installed.
+    /// No value, because a dependency is not installed or the step failed.
     Missing(String),
-    /// Nothing, because this host cannot tell.
+    /// No value, because this host cannot measure it.
     NotHere(String),
 }
 
-/// A side on which a figure must lie.
+/// A limit for a measured value.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Bound {
-    /// Not above it.
+    /// An inclusive upper bound.
     AtMost(f64),
-    /// Not below it.
+    /// An inclusive lower bound.
     AtLeast(f64),
 }
 
@@ -58,7 +58,7 @@ pub(crate) fn measurement(
     });
 }
 
-/// Adds a number that must not be higher.
+/// Adds a goal with upper bounds.
 pub(crate) fn at_most(
     report: &mut Report,
     measure: &'static str,
@@ -76,7 +76,7 @@ pub(crate) fn at_most(
     });
 }
 
-/// Adds a number that must not be lower.
+/// Adds a goal with lower bounds.
 pub(crate) fn at_least(
     report: &mut Report,
     measure: &'static str,
@@ -94,7 +94,7 @@ pub(crate) fn at_least(
     });
 }
 
-/// A figure, or that there is none.
+/// Converts an optional value to a result.
 pub(crate) fn figure(figure: Option<f64>) -> Measured {
     figure.map_or_else(
         || Measured::Missing(NOT_MEASURED.to_owned()),
@@ -119,7 +119,7 @@ impl Bound {
 }
 
 impl Goal {
-    /// What was reached, in a word.
+    /// Returns the label of the level that was reached.
     pub(super) fn met(&self) -> &'static str {
         let figure = match self.measured {
             Measured::Figure(figure) => figure,
@@ -140,7 +140,7 @@ impl Goal {
         }
     }
 
-    /// As a row of a table.
+    /// Converts the goal to a table row.
     pub(super) fn row(&self) -> Map<String, Json> {
         let measured = match &self.measured {
             Measured::Figure(figure) => format!("{}{}", shown(*figure), self.unit),

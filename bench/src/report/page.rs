@@ -1,4 +1,5 @@
-//! The page: what a colleague should see first, then everything, in one file that needs no network and no script.
+//! Renders the report as one HTML file without scripts or external resources: key figures first,
+//! then all details.
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use serde_json::Value as Json;
@@ -9,10 +10,10 @@ use super::table::{self, Table};
 use super::{Chapter, Goal, Headline, Measured, Report};
 
 const STYLE: &str = include_str!("page.css");
-/// Colours that the style sheet has for servers that are neither the product nor a yardstick.
+/// The number of style sheet colors for series other than Rollcall and the baselines.
 const COLOURS: usize = 7;
 
-/// The whole page.
+/// Renders the whole page.
 pub(super) fn page(report: &Report) -> String {
     let names = names(report);
     let colour = |name: &str| colour(&names, name);
@@ -52,7 +53,7 @@ fn fact(report: &Report, name: &str) -> String {
     table::shown(&report.environment[name])
 }
 
-/// Whether the figures can be trusted, and why not.
+/// Renders whether the result is valid, with its problems and notes.
 fn verdict(report: &Report) -> Markup {
     html! {
         @if report.is_valid() {
@@ -115,7 +116,8 @@ fn goals(report: &Report) -> Markup {
     }
 }
 
-/// A figure stands out, a reason why there is none does not.
+/// Returns the CSS class of a goal's result. Values are emphasized, reasons for missing values are
+/// not.
 fn measured(goal: &Goal) -> &'static str {
     match goal.measured {
         Measured::Figure(_) => "figure",
@@ -156,13 +158,13 @@ fn rows(table: &Table) -> Markup {
     }
 }
 
-/// Whether a column holds words, which begin on the left.
+/// Whether a column contains text, which is left-aligned.
 fn is_text(table: &Table, column: &str) -> bool {
     let first = table.rows.first().and_then(|row| row.get(column));
     first.is_some_and(Json::is_string)
 }
 
-/// The name of a column or a fact as people write it.
+/// Formats a column or environment key as a heading.
 fn heading(name: &str) -> String {
     let words = name.split('_').map(|word| match word {
         "us" => "µs",
@@ -198,7 +200,7 @@ fn environment(report: &Report) -> Markup {
     }
 }
 
-/// What the columns on this page mean.
+/// Renders the descriptions of the columns on this page.
 fn glossary(report: &Report) -> Markup {
     let is_here = |name: &str| {
         let tables = report.chapters.iter().map(|chapter| &chapter.table);
@@ -217,7 +219,7 @@ fn glossary(report: &Report) -> Markup {
     }
 }
 
-/// Everything that is drawn in a colour of its own, in the sequence of its first appearance.
+/// Returns the series names that need a color, in order of first appearance.
 fn names(report: &Report) -> Vec<&str> {
     let plots = report.chapters.iter().flat_map(|chapter| &chapter.plots);
     let mut names = Vec::new();
@@ -229,13 +231,13 @@ fn names(report: &Report) -> Vec<&str> {
     names
 }
 
-/// The class of a series: one name has one colour on the whole page.
+/// Returns the CSS class of a series. A name has the same color throughout the page.
 fn colour(names: &[&str], name: &str) -> String {
     let place = names.iter().position(|other| *other == name).unwrap_or(0);
     own_class(name).map_or_else(|| format!("series s{}", place % COLOURS), str::to_owned)
 }
 
-/// The product stands out, yardsticks stand back.
+/// Returns the fixed CSS class, if any: Rollcall is highlighted and baselines are muted.
 fn own_class(name: &str) -> Option<&'static str> {
     match name {
         "rollcall" => Some("series product"),

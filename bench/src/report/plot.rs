@@ -1,4 +1,4 @@
-//! Lines over two axes, drawn as SVG whose colours the page decides.
+//! Line plots rendered as SVG. The page's style sheet sets their colors.
 
 use std::time::Instant;
 
@@ -8,40 +8,40 @@ use maud::{Markup, html};
 use super::figures::shown;
 use super::scale::Scale;
 
-/// The size of a drawing in its own units; the page stretches it.
+/// The plot size in SVG units. The page scales it.
 const WIDTH: f64 = 640.0;
 const HEIGHT: f64 = 300.0;
-/// Room for the names of the values.
+/// Margins for the axis labels.
 const LEFT: f64 = 58.0;
 const RIGHT: f64 = 26.0;
 const TOP: f64 = 10.0;
 const BOTTOM: f64 = 40.0;
-/// Names of events that follow each other closely stand in so many lines of this height.
+/// Event labels rotate through this many lines, so that close events do not overlap.
 const EVENT_LINES: usize = 4;
 const EVENT_LINE: f64 = 14.0;
-/// Points nearer to the last one than this are not drawn.
+/// Points closer than this to the previous point are skipped.
 const NEAR: f64 = 0.6;
-/// A line of fewer points shows each of them.
+/// Lines with fewer points than this get point markers.
 const FEW: usize = 60;
-/// What is told in numbers of a distribution.
+/// The quantiles listed below a distribution plot.
 const QUANTILES: [(&str, f64); 4] = [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p99.9", 0.999)];
 
-/// One drawing.
+/// A line plot.
 #[derive(Debug)]
 pub(crate) struct Plot {
     pub(super) title: String,
     x: Axis,
     y: Axis,
     series: Vec<Series>,
-    /// One row per series, where the series are distributions.
+    /// One row of quantiles per series, for distribution plots.
     quantiles: Vec<[f64; QUANTILES.len() + 1]>,
-    /// When the first of all began, where the values lie over time.
+    /// The time of the earliest point, for plots over time.
     begin: Option<Instant>,
-    /// What happened where along the side.
+    /// Labeled events, by x coordinate.
     events: Vec<(f64, String)>,
 }
 
-/// What lies along one side.
+/// An axis: its label and how it is scaled.
 #[derive(Clone, Copy, Debug)]
 struct Axis {
     label: &'static str,
@@ -50,36 +50,36 @@ struct Axis {
 
 #[derive(Clone, Copy, Debug)]
 enum AxisKind {
-    /// Whatever shows the values best.
+    /// Linear or logarithmic, depending on the values.
     Fitting,
-    /// From zero to the last value, which ends the line.
+    /// Linear, from zero to the largest value.
     Extent,
-    /// Powers of ten.
+    /// Logarithmic.
     Powers,
-    /// From none to all.
+    /// From 0 to 100 percent.
     Share,
 }
 
-/// What one server, or one kind of event, did.
+/// The data of one server or one kind of event.
 #[derive(Clone, Debug)]
 pub(crate) struct Series {
-    /// Its name; the same name has the same colour in all drawings.
+    /// The series name. The same name has the same color in all plots.
     pub(crate) name: String,
-    /// Points in sequence; between two lines there is a gap.
+    /// Polylines, drawn with gaps between them.
     pub(crate) lines: Vec<Vec<(f64, f64)>>,
 }
 
-/// A series over time, before anyone knows when the first of all began.
+/// A series with absolute timestamps, which the plot makes relative to the earliest point.
 #[derive(Clone, Debug)]
 pub(crate) struct Moments {
-    /// As for [`Series`].
+    /// The series name, as in [`Series`].
     pub(crate) name: String,
-    /// Values with their time.
+    /// Polylines of timestamped values.
     pub(crate) lines: Vec<Vec<(Instant, f64)>>,
 }
 
 impl Plot {
-    /// Which share of the times is below each value.
+    /// Plots the cumulative distribution of each latency histogram.
     pub(crate) fn distribution<'a>(
         title: String,
         label: &'static str,
@@ -113,7 +113,7 @@ impl Plot {
         }
     }
 
-    /// Values over the seconds of the run.
+    /// Plots values over the seconds of the run.
     pub(crate) fn over_time(title: String, label: &'static str, moments: Vec<Moments>) -> Self {
         let all = || moments.iter().flat_map(|series| &series.lines).flatten();
         let begin = all().map(|(at, _)| *at).min();
@@ -136,7 +136,7 @@ impl Plot {
         }
     }
 
-    /// The same with what happened meanwhile, of which each is named above its time.
+    /// Adds labeled event markers to a plot over time.
     pub(crate) fn with_events(self, events: &[(Instant, String)]) -> Self {
         let since = |at: Instant| {
             self.begin.map_or(0.0, |begin| {
@@ -150,7 +150,7 @@ impl Plot {
         }
     }
 
-    /// Values over something else.
+    /// Plots values over an arbitrary x axis.
     pub(crate) fn over(
         x: &'static str,
         title: String,
@@ -181,12 +181,12 @@ impl Plot {
             .all(|series| series.lines.iter().all(Vec::is_empty))
     }
 
-    /// The names of what is drawn.
+    /// Returns the series names.
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
         self.series.iter().map(|series| series.name.as_str())
     }
 
-    /// The drawing with its legend; `colour` names the class of a series.
+    /// Renders the plot with its legend. `colour` maps a series name to its CSS class.
     pub(super) fn draw(&self, colour: &dyn Fn(&str) -> String) -> Markup {
         let points = || {
             self.series
@@ -225,7 +225,7 @@ impl Plot {
                     @for (number, (value, what)) in self.events.iter().enumerate() {
                         @let (at, _) = place((*value, 0.0));
                         line.event x1=(at) x2=(at) y1=(TOP) y2=(bottom) {}
-                        // Near the end there is room only before it.
+                        // In the right half, put the label before the marker so that it fits.
                         @let (class, x) = if at < WIDTH / 2.0 { ("event", at + 4.0) } else { ("event before", at - 4.0) };
                         text class=(class) x=(x) y=(TOP + 12.0 + EVENT_LINE * (number % EVENT_LINES) as f64) { (what) }
                     }
@@ -251,7 +251,7 @@ impl Plot {
         }
     }
 
-    /// The distributions in numbers, which serve as the legend.
+    /// Renders the quantile table, which also serves as the legend.
     fn quantile_table(&self, colour: &dyn Fn(&str) -> String) -> Markup {
         html! {
             table.quantiles {
@@ -284,7 +284,7 @@ impl Axis {
     }
 }
 
-/// A mark in the colour of a series.
+/// Renders the color sample of a series.
 fn swatch(class: &str) -> Markup {
     html! {
         svg.swatch viewBox="0 0 22 8" aria-hidden="true" {
@@ -293,7 +293,7 @@ fn swatch(class: &str) -> Markup {
     }
 }
 
-/// The shares of a distribution, in milliseconds.
+/// Converts a histogram to a cumulative distribution over milliseconds.
 fn shares(name: &str, times: &Histogram<u64>) -> Series {
     let all = times.len() as f64;
     let mut below = 0;

@@ -1,13 +1,14 @@
-//! Where a value lies on an axis, and which values the axis names.
+//! Axis scales: maps values to positions and chooses tick labels.
 
 use super::figures::shown;
 
-/// A spread of at least this much is shown by powers, so that the small values are not all the same line.
+/// The ratio of largest to smallest value from which a logarithmic scale is used, to keep small
+/// values distinguishable.
 const SPREAD_FOR_POWERS: f64 = 25.0;
-/// Names along an axis, about.
+/// The approximate number of ticks per axis.
 const TICKS: f64 = 5.0;
 
-/// The values along one axis.
+/// The range and type of one axis.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Scale {
     low: f64,
@@ -16,7 +17,8 @@ pub(super) struct Scale {
 }
 
 impl Scale {
-    /// From zero, or the lowest value where that is below, to the highest; by powers where values spread far.
+    /// Returns a linear scale that covers zero and all values, or a logarithmic one if the values
+    /// spread widely.
     pub(super) fn fitting(values: impl Iterator<Item = f64>) -> Self {
         let (low, high) = ends(values);
         if low > 0.0 && high / low >= SPREAD_FOR_POWERS {
@@ -31,13 +33,13 @@ impl Scale {
         }
     }
 
-    /// By powers of ten, whatever the spread.
+    /// Returns a logarithmic scale.
     pub(super) fn powers(values: impl Iterator<Item = f64>) -> Self {
         let (low, high) = ends(values.filter(|value| *value > 0.0));
         Self::powers_between(low.max(1e-6), high.max(1e-5))
     }
 
-    /// These ends.
+    /// Returns a linear scale with the given ends.
     pub(super) fn between(low: f64, high: f64) -> Self {
         Self {
             low,
@@ -47,7 +49,7 @@ impl Scale {
     }
 
     fn powers_between(low: f64, high: f64) -> Self {
-        // Ends at 1, 2 or 5 times a power: whole decades would leave half the plot empty.
+        // End at 1, 2 or 5 times a power of ten. Whole decades could leave half the plot empty.
         let low = named_powers(low / 10.0, low).last().unwrap_or(low);
         let above = |end: &f64| *end > low * 1.001;
         let high = named_powers(high, high * 10.0).find(above).unwrap_or(high);
@@ -58,7 +60,7 @@ impl Scale {
         }
     }
 
-    /// How far along the axis a value is, from 0 to 1.
+    /// Returns the position of a value on the axis, from 0 to 1.
     pub(super) fn place(&self, value: f64) -> f64 {
         let place = if self.is_log {
             (value.max(self.low) / self.low).ln() / (self.high / self.low).ln()
@@ -68,7 +70,7 @@ impl Scale {
         place.clamp(0.0, 1.0)
     }
 
-    /// The values it names, and how they are written.
+    /// Returns the tick values and their labels.
     pub(super) fn ticks(&self) -> Vec<(f64, String)> {
         let named = |value: f64| (value, short(value));
         if !self.is_log {
@@ -86,7 +88,7 @@ impl Scale {
     }
 }
 
-/// The lowest and the highest of some values; 0 and 1 of none.
+/// Returns the minimum and maximum, or 0 and 1 if there are no values.
 fn ends(values: impl Iterator<Item = f64>) -> (f64, f64) {
     let found = values.fold(None, |ends: Option<(f64, f64)>, value| {
         let (low, high) = ends.unwrap_or((value, value));
@@ -95,7 +97,7 @@ fn ends(values: impl Iterator<Item = f64>) -> (f64, f64) {
     found.unwrap_or((0.0, 1.0))
 }
 
-/// The distance between two names on an axis of this length: 1, 2 or 5 times a power of ten.
+/// Returns the tick spacing for an axis of this length: 1, 2 or 5 times a power of ten.
 fn step(length: f64) -> f64 {
     let rough = length / TICKS;
     let power = 10_f64.powf(rough.log10().floor());
@@ -106,7 +108,7 @@ fn step(length: f64) -> f64 {
     factor.unwrap_or(10.0) * power
 }
 
-/// 1, 2 and 5 times the powers of ten from one value to another.
+/// Yields 1, 2 and 5 times each power of ten between `low` and `high`.
 fn named_powers(low: f64, high: f64) -> impl Iterator<Item = f64> {
     let first = low.log10().floor() as i32;
     let last = high.log10().ceil() as i32;
@@ -120,7 +122,7 @@ fn is_power_of_ten(value: f64) -> bool {
     (power - power.round()).abs() < 1e-6
 }
 
-/// A number as an axis has room for.
+/// Formats a number compactly for a tick label.
 fn short(value: f64) -> String {
     match value.abs() {
         size if size >= 1e6 => format!("{} M", shown(value / 1e6)),

@@ -1,8 +1,8 @@
-//! Rows of named figures.
+//! Text tables with named columns.
 
 use serde_json::{Map, Value as Json};
 
-/// Rows of one kind; the columns are those of the first.
+/// A table. The first row defines the columns.
 #[derive(Debug, Default)]
 pub(super) struct Table {
     pub(super) rows: Vec<Map<String, Json>>,
@@ -46,7 +46,7 @@ impl Table {
     }
 }
 
-/// A value as text.
+/// Formats a JSON value as a table cell.
 pub(super) fn shown(value: &Json) -> String {
     match value {
         Json::String(text) => text.clone(),

@@ -1,6 +1,8 @@
-//! What a second core brings where it has a CPU of its own: registrations per second with two data cores and with one, in turns.
+//! The `apart` scenario: registration throughput with two data cores and with one, each core on its
+//! own CPU.
 //!
-//! The load comes from two threads on two further CPUs, so that it is not what limits two cores; with fewer CPUs there is nothing to measure.
+//! Two threads on two more CPUs generate the load, so that they are not the bottleneck. The
+//! scenario needs four CPUs.
 
 use std::io;
 use std::thread;
@@ -17,12 +19,12 @@ use crate::harness::target::Target;
 use crate::report::{Report, median, rounded};
 use crate::scenarios::publish::{Generator, Round};
 
-/// The table of this scenario.
+/// The title of this scenario's table.
 pub(crate) const TITLE: &str = "apart: two data cores beside one, each on a CPU of its own";
-/// The server that the other is held against.
+/// The name of the single-core server, which is the reference.
 pub(crate) const ONE: &str = "1 core";
 
-/// Measures both in turns.
+/// Measures both servers in alternating rounds.
 pub(crate) fn run(
     common: &Common,
     options: &Apart,
@@ -61,7 +63,7 @@ struct Side {
     target: Target,
     cores: usize,
     generators: Vec<Generator>,
-    /// What each thread saw, per round.
+    /// The result of each thread, per round.
     rounds: Vec<Vec<Round>>,
 }
 
@@ -96,7 +98,7 @@ impl Side {
                     generator.round(&[target], length)
                 })
             });
-            // All of them begin before one is waited for.
+            // Start all threads before joining any.
             let threads: Vec<_> = threads.collect();
             let rounds = threads.into_iter().map(|thread| {
                 let panicked = |_| Err(io::Error::other("a thread of the load generator panicked"));
@@ -114,7 +116,7 @@ impl Side {
         rounds.map(|threads| threads.iter().map(Round::per_second).sum())
     }
 
-    /// What was used, as each thread saw it.
+    /// The CPU usage measured by each thread in each round.
     fn windows(&self) -> Vec<Window> {
         let cores = u32::try_from(self.cores).expect("one or two");
         let rounds = self.rounds.iter().flatten();

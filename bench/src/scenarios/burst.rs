@@ -1,4 +1,5 @@
-//! Many registrations from each of many connections at once: none may be refused, and each must be answered before clients give up.
+//! The `burst` scenario: many connections send many registrations at once. None may be refused, and
+//! each must get a response before the client's timeout.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -20,14 +21,14 @@ use crate::harness::timeline::{nanos, times};
 use crate::harness::wire::{self, Registration};
 use crate::report::{Plot, Report, ms, quantile_ms, rounded};
 
-/// How long the last answer may take until it counts as lost.
+/// The time after which a missing response counts as lost.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// After this time a client sends its registration again.
+/// The timeout after which a real client resends its registration.
 const CLIENTS_GIVE_UP: Duration = Duration::from_millis(1_000);
 
 const TITLE: &str = "burst: registrations at once";
 
-/// Sends all bursts at once and waits for the answers.
+/// Sends all bursts at once and waits for the responses.
 pub(crate) fn run(
     common: &Common,
     options: &Burst,

@@ -1,7 +1,7 @@
-//! A service whose publishers keep changing at a fixed rate, and how long its subscribers take to see each change.
+//! The `churn` scenario: delivery latency while a service's publishers change at a fixed rate.
 //!
-//! Changes are due at fixed times whether or not the server keeps up, and their latency counts from when they were due: a server that
-//! stalls cannot hide the changes it made wait. A push that merges changes delivers all of them.
+//! The load is open-loop. Changes are due at fixed times and latency counts from the due time, so a
+//! stalled server cannot hide the delay. A push that merges several changes delivers all of them.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -25,7 +25,7 @@ use crate::harness::timeline::{Timeline, nanos, times};
 use crate::harness::wire::{self, Registration};
 use crate::report::{Plot, Report, median, quantile_ms, rounded, shown};
 
-/// How long the last changes may take to arrive.
+/// The time limit for the last changes to arrive.
 const PATIENCE: Duration = Duration::from_secs(10);
 const DATA_ID: &str = "com.example.Churn:1.0@DEFAULT";
 
@@ -69,7 +69,7 @@ struct Stage {
     rounds: Vec<Round>,
 }
 
-/// One turn of a server.
+/// The result of one round.
 struct Round {
     changes: usize,
     pushes: usize,
@@ -145,7 +145,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Lets publishers change until all changes of so long are made and seen; answers how many there were.
+    /// Publishes changes for `length` and waits until all are delivered. Returns their number.
     fn change(&mut self, rate: u64, length: Duration) -> io::Result<usize> {
         self.service.begin();
         let period = Duration::from_secs(1) / u32::try_from(rate.max(1)).unwrap_or(u32::MAX);
@@ -172,19 +172,19 @@ impl Stage {
     }
 }
 
-/// The publishers, the subscribers, and what these have seen of those.
+/// The service's publishers and subscribers, and what the subscribers have received.
 struct Service {
     start: Instant,
     acknowledgement: Vec<u8>,
     publishers: Vec<Publisher>,
     subscribers: Vec<Subscriber>,
-    /// Made since the publishers came.
+    /// The number of changes since setup.
     changes: usize,
     answers: usize,
     pushes: usize,
     refused: usize,
     wrong: usize,
-    /// Lists without publishers that were answered before, shown before the first complete one.
+    /// Lists received before the first complete one that lacked already acknowledged publishers.
     early: usize,
     closed: usize,
     resends: Resends,
@@ -202,9 +202,9 @@ struct Publisher {
 #[derive(Clone, Debug)]
 struct Subscriber {
     version: i64,
-    /// Whether it has been shown a complete list.
+    /// Whether it has received a complete list.
     has_all: bool,
-    /// The newest change it saw of each publisher.
+    /// The latest change received from each publisher.
     seen: Vec<usize>,
 }
 
@@ -241,7 +241,7 @@ impl Service {
         self.pushes = 0;
     }
 
-    /// The next registration of a publisher; its text names publisher and change.
+    /// Encodes a publisher's next registration. Its value identifies the publisher and the change.
     fn publication(&mut self, publisher: usize) -> Vec<u8> {
         let at = &mut self.publishers[publisher];
         let text = format!(
@@ -302,7 +302,7 @@ impl Service {
             self.wrong += 1;
             return;
         }
-        // Change 0 was published before anything was measured.
+        // Change 0 was published before the measurement.
         let now = Instant::now();
         for due in &self.publishers[publisher].due[*seen..change] {
             let nanos = nanos(now - *due);
@@ -394,7 +394,7 @@ fn tell(stages: &[Stage], options: &Churn, rate: u64, report: &mut Report) {
 }
 
 impl Stage {
-    /// From when each change was due until it was there.
+    /// The latency from each change's due time to its delivery, over all rounds.
     fn latency(&self) -> Histogram<u64> {
         let mut all = times();
         for round in &self.rounds {
@@ -403,7 +403,7 @@ impl Stage {
         all
     }
 
-    /// What the server did wrong, if anything.
+    /// Describes the server's misbehavior, if any.
     fn problem(&self, rate: u64) -> Option<String> {
         let service = &self.service;
         let early = if self.target.kind.promises_less() {

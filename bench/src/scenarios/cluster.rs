@@ -1,7 +1,8 @@
-//! Several nodes as one: every number that a cluster is to reach, measured on nodes that are started, loaded and killed here.
+//! The `cluster` scenario: measures all cluster goals on nodes that it starts, loads and kills.
 //!
-//! The nodes share both CPUs, as they do for whoever tries a cluster on one machine; the load generator has its usual one. Each step takes the
-//! nodes as the last one left them, which is with every slot where it shall be; where one fails, the next begins with new nodes.
+//! The nodes share both CPUs, as in a trial cluster on one machine, and the load generator keeps
+//! its usual CPU. Each step reuses the balanced cluster of the previous step. After a failed step,
+//! the next one starts new nodes.
 
 mod centers;
 mod deaths;
@@ -30,7 +31,7 @@ use crate::report::goal::{at_most, figure};
 use crate::report::{Bound, Goal, Report, median};
 use nodes::{ALL_ROLES, Nodes};
 
-/// How large everything is.
+/// The sizes and durations of all steps.
 struct Sizes {
     rest: Duration,
     publishers: usize,
@@ -40,24 +41,24 @@ struct Sizes {
     load: Duration,
     kills: usize,
     clients: usize,
-    /// Clients that lose their node at once, to see how many can.
+    /// The number of clients that lose their node at once in the stress variant.
     storm: usize,
     restarted_clients: usize,
     restarts: usize,
     roaming_clients: usize,
-    /// How long they may take to be spread evenly.
+    /// The time limit for clients to rebalance evenly.
     even_within: Duration,
-    /// Longer than anything awaits its client.
+    /// The observation time after a failure, longer than any grace period.
     after: Duration,
-    /// Publishers of lists of which one changes, the shortest first.
+    /// The list lengths for the single-change step, in ascending order.
     lengths: [usize; 3],
     leaderless: Duration,
-    /// Publishers that are there when a node joins, and how long it is quiet before.
+    /// The number of publishers when a node joins. `quiet` is the baseline period before the join.
     joined_publishers: usize,
     quiet: Duration,
 }
 
-/// What a step is given.
+/// The inputs of a step.
 struct Stage<'a> {
     common: &'a Common,
     sizes: &'a Sizes,
@@ -66,14 +67,14 @@ struct Stage<'a> {
 
 type Step = fn(&Stage<'_>, &mut Nodes, &mut Report) -> io::Result<()>;
 
-/// The last steps, with nodes of their own.
+/// The names of the last steps, which start their own nodes.
 const LEADERLESS: &str = "no meta node lives";
 const GROWTH: &str = "a fourth node joins";
 const CENTERS: &str = "another data center";
-/// Only where another build is named.
+/// Runs only if `ROLLCALL_OTHER` names another build.
 const UPGRADE: &str = "nodes are upgraded";
 
-/// What is measured with three nodes that do everything, in this sequence.
+/// The steps that run on three nodes with all roles, in order.
 const STEPS: [(&str, Step); 10] = [
     ("idle nodes", |stage, nodes, report| {
         rest::idle(nodes, stage.sizes.rest, report)
@@ -138,7 +139,8 @@ const STEPS: [(&str, Step); 10] = [
     }),
 ];
 
-/// Takes every step, then judges. A step that fails spoils its numbers and the result, not the other steps.
+/// Runs every step, then evaluates the goals. A failed step invalidates the result but does not
+/// stop the other steps.
 pub(crate) fn run(
     common: &Common,
     options: &Cluster,
@@ -256,7 +258,7 @@ fn judge_paths(report: &mut Report) {
         let row = [("owned_by", json!(owner)), ("event", json!(event))];
         report.figure(paths::TITLE, &row, "p50_ms")
     };
-    // The later of the two: no place may be chosen to please.
+    // Use the slower case, to avoid cherry-picking.
     let later = |one: Option<f64>, other: Option<f64>| Some(one?.max(other?));
     let shown = later(
         p50(report, paths::ELSEWHERE, paths::SHOWN_HERE),
@@ -312,7 +314,7 @@ fn judge_growth(report: &mut Report) {
     at_most(report, measure, "x", cpu, 1.2, 1.05);
 }
 
-/// Everything that no client may be shown, if it was looked for.
+/// Sums all client-visible faults in a table, or returns `None` if the step did not run.
 fn wrong(report: &Report, title: &str) -> Option<f64> {
     let names = ["shorter", "versions_back", "wrong"];
     let all = names
@@ -410,7 +412,7 @@ fn judge_rest(report: &mut Report) {
     at_most(report, measure, " B", copy, 350.0, 200.0);
 }
 
-/// Adds a number that must be none.
+/// Adds a goal whose value must be zero.
 fn none(report: &mut Report, measure: &'static str, measured: Option<f64>) {
     report.goal(Goal {
         measure,

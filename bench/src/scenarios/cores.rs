@@ -1,8 +1,10 @@
-//! What crossing between cores costs: the same server with two data cores and with one, all of them on the server's one CPU, in turns.
+//! The `cores` scenario: the cost of cross-core messages. It compares two data cores with one, all
+//! on a single CPU.
 //!
-//! Connections are spread over the cores by the kernel and services by the ring, and every connection publishes to every service, so that half
-//! of what is said with two cores concerns another core than the one it came to. The server's own counters tell how the connections lie and how
-//! many messages crossed: two for a registration that crosses, one for a change with subscribers on the other core.
+//! The kernel spreads connections over the cores, services are spread by hash, and every connection
+//! publishes to every service. With two cores, half of the requests therefore belong to the other
+//! core. The server's metrics give the connections per core and the number of cross-core messages:
+//! two per crossing registration, and one per change with subscribers on the other core.
 
 use std::io;
 
@@ -17,13 +19,14 @@ use crate::report::{Moments, Plot, Report, median, rounded};
 use crate::scenarios::fanout::{self, Length, Load, Stage as Fanout};
 use crate::scenarios::publish::{self, Stage as Registering};
 
-/// The table of this scenario.
+/// The title of this scenario's table.
 pub(crate) const TITLE: &str = "cores: two data cores beside one, all on one CPU";
-/// The load of which the table tells a delivery.
+/// The label of the fan-out load.
 pub(crate) const DELIVERIES: &str = "deliveries";
-/// The server that the other is held against.
+/// The name of the single-core server, which is the reference.
 pub(crate) const ONE: &str = "1 core";
-/// Short rounds of registrations in place of one: the ratio of a round varies by 10 %, and with a few the median comes to anything from 1.1x to 1.3x.
+/// Short registration rounds per requested round. The ratio varies by 10 % between rounds, and the
+/// median of a few ranges from 1.1x to 1.3x.
 pub(crate) const ROUNDS: usize = 5;
 /// The server's counter of messages between cores.
 const CROSSINGS: &str = "rollcall_mesh_messages_total";
@@ -71,7 +74,7 @@ pub(crate) fn run(
     Ok(())
 }
 
-/// The load of which the table tells a registration.
+/// Returns the label of a registration load.
 pub(crate) fn registrations(outstanding: usize) -> String {
     format!("registrations, {outstanding} outstanding")
 }
@@ -85,16 +88,16 @@ fn targets(common: &Common, seats: Seats) -> io::Result<Vec<Target>> {
     [(2, "2 cores"), (1, ONE)].into_iter().map(start).collect()
 }
 
-/// What one server did in its turns.
+/// The measurements of one server.
 struct Counted {
     name: String,
-    /// How many of what is counted, and what was used for them, per round.
+    /// The operation count and CPU usage of each round.
     rounds: Vec<(usize, Window)>,
-    /// Messages between cores, from the start of the server.
+    /// Cross-core messages since the server started.
     crossings: u64,
-    /// Connections of each core.
+    /// The connection count of each core, formatted for the table.
     connections: String,
-    /// What was counted from its start, the warm-up included.
+    /// Operations since the server started, including the warm-up.
     all: usize,
     problem: Option<String>,
 }
@@ -124,7 +127,7 @@ impl Counted {
         })
     }
 
-    /// CPU time of the server for each, per round.
+    /// Server CPU time per operation in microseconds, for each round.
     fn each(&self) -> impl Iterator<Item = f64> {
         let rounds = self.rounds.iter();
         rounds.map(|(count, window)| window.server_us_each(*count).unwrap_or(f64::NAN))

@@ -1,7 +1,8 @@
-//! What a push takes while others ask over HTTP for everything there is, again and again: reads are open to anybody.
+//! The `curious` scenario: push latency while HTTP clients list everything in a loop, as anyone
+//! with access to the read API can.
 //!
-//! Changes are published at fixed times by a thread that runs before those who ask, because all of them share the clients' CPU. A push counts
-//! from when its change was due.
+//! Changes are published at fixed times by a real-time thread, because it shares its CPU with the
+//! querying threads. Latency counts from the due time of the change.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,25 +26,26 @@ use crate::harness::timeline::{Timeline, nanos, times};
 use crate::harness::wire::{self, Registration};
 use crate::report::{Plot, Report, median, ms, quantile_ms, rounded, shown};
 
-/// Services that change in turn, each with its publisher and its subscriber on one connection: so many that a change is pushed before the next.
+/// The number of changing services, each with its publisher and subscriber on one connection. There
+/// are enough that a change is pushed before the service's next one.
 const CHANGING: usize = 100;
-/// Publishers of one connection of those that are asked for.
+/// Listed publishers per connection.
 const PUBLISHERS_EACH: usize = 1_000;
-/// As many addresses as one question may name.
+/// The maximum number of addresses in one query.
 const ADDRESSES_MAX: usize = 1_000;
-/// The first page that somebody sees, and how often one looks at it.
+/// The request for the console's front page, and its refresh interval.
 const CONSOLE: &[u8] = b"GET /console HTTP/1.0\r\n\r\n";
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How long the last pushes may take.
+/// The time limit for the last pushes.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How often the node is asked for its metrics, which go the way of the watchdog's question.
+/// The interval between metrics scrapes, which take the same path as the watchdog's query.
 const SCRAPE_EVERY: Duration = Duration::from_millis(200);
-/// The quiet time is this part of the loaded one.
+/// The baseline lasts the load duration divided by this.
 const QUIET_PART: u32 = 4;
-/// The table of this scenario.
+/// The title of this scenario's table.
 pub(crate) const TITLE: &str = "curious: pushes, while others list everything";
 
-/// Watches the pushes without questions, then with them.
+/// Measures push latency without queries, then with them.
 pub(crate) fn run(
     common: &Common,
     options: &Curious,
@@ -74,13 +76,13 @@ pub(crate) fn run(
     Ok(())
 }
 
-/// What is asked for.
+/// The registrations that the queries list.
 struct Registered {
     began: Instant,
     crowd: Crowd,
-    /// Holds the connections.
+    /// Keeps the connections open.
     _clients: Clients,
-    /// The questions of those who want everything, one after another.
+    /// The HTTP requests that each querying thread cycles through.
     questions: Vec<Vec<u8>>,
 }
 
@@ -131,7 +133,7 @@ impl Registered {
     }
 }
 
-/// What was seen in one stretch of time.
+/// The measurements of one phase.
 struct Watched {
     askers: usize,
     pushes: Pushes,
@@ -141,15 +143,15 @@ struct Watched {
     window: Window,
 }
 
-/// What those who ask got.
+/// The results of the querying threads.
 #[derive(Default)]
 struct Asked {
     answers: usize,
     bytes: usize,
     failed: usize,
-    /// What the first of those who were not answered got instead.
+    /// The first error.
     refusal: Option<String>,
-    /// Until each answer began.
+    /// The time to the first byte of each response.
     began: Vec<Duration>,
 }
 
@@ -202,7 +204,7 @@ fn watch(
     })
 }
 
-/// Asks for everything, again and again.
+/// Sends the queries in a loop until `is_over` is set.
 fn ask(target: &Target, questions: &[Vec<u8>], pause: Duration, is_over: &AtomicBool) -> Asked {
     let mut asked = Asked::default();
     for question in questions.iter().cycle() {
@@ -216,7 +218,7 @@ fn ask(target: &Target, questions: &[Vec<u8>], pause: Duration, is_over: &Atomic
                 asked.bytes += bytes;
                 asked.began.push(began);
             }
-            // Left when the time was over.
+            // The phase ended during the query.
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => {
                 asked.failed += 1;
@@ -228,7 +230,7 @@ fn ask(target: &Target, questions: &[Vec<u8>], pause: Duration, is_over: &Atomic
     asked
 }
 
-/// How long the node takes to tell its metrics, and the most memory it had.
+/// Scrapes metrics periodically. Returns the scrape latencies and the peak resident memory in KiB.
 fn scrape(target: &Target, is_over: &AtomicBool) -> io::Result<(Histogram<u64>, u64)> {
     let (mut times, mut resident_kib) = (times(), 0);
     while !is_over.load(Ordering::Relaxed) {
@@ -241,11 +243,11 @@ fn scrape(target: &Target, is_over: &AtomicBool) -> io::Result<(Histogram<u64>, 
     Ok((times, resident_kib))
 }
 
-/// What changes at fixed times, and when its subscribers had it.
+/// Changes published at fixed times, and their delivery latencies.
 struct Pushes {
     /// When each change was due.
     due: Vec<Instant>,
-    /// Of each service, which changes its subscriber has not seen.
+    /// The undelivered changes of each service.
     unseen: Vec<Vec<usize>>,
     acknowledgement: Vec<u8>,
     times: Histogram<u64>,
@@ -288,10 +290,10 @@ impl Pushes {
             pushes.unseen[connection].push(number);
             let text = wire::text(number as u64, 64);
             let mut frame = Vec::new();
-            // One clock for all stretches: what a later one says is newer.
+            // All phases share one clock, so a later phase has higher versions.
             let version = due.duration_since(began).as_micros() as i64 + 1;
             let change = changing(3, connection, version);
-            // What a stretch before had published under this number would be no change.
+            // Include the version, or a value from an earlier phase could repeat and cause no push.
             let texts = [text.as_str(), &version.to_string()];
             change.publish(0, &texts.into_iter().collect(), &mut frame);
             clients.send(connection, &frame)?;
@@ -304,7 +306,7 @@ impl Pushes {
         self.unseen.iter().map(Vec::len).sum()
     }
 
-    /// A list that shows this change shows all before it.
+    /// Records the delivery of a change and of all earlier changes of the service.
     fn seen(&mut self, connection: usize, change: usize) {
         let now = Instant::now();
         let unseen = std::mem::take(&mut self.unseen[connection]);
@@ -319,7 +321,7 @@ impl Pushes {
     }
 }
 
-/// The registration of a service that changes.
+/// Builds the registration of a changing service.
 fn changing(kind: u16, number: usize, version: i64) -> Registration {
     Registration {
         data_id: format!("com.example.Changing{number}:1.0@DEFAULT"),
@@ -328,7 +330,8 @@ fn changing(kind: u16, number: usize, version: i64) -> Registration {
     }
 }
 
-/// The change that a list shows; an empty one shows none.
+/// Returns the change number in a push: `Some(None)` for an empty list, `None` for a malformed
+/// push.
 fn shown_change(content: &[u8]) -> Option<Option<usize>> {
     let push = ReceivedData::decode(content).ok()?;
     let Some((_, boxes)) = push.data.first() else {

@@ -1,4 +1,5 @@
-//! What some subscribers that never read cost the others: two servers of one kind take turns, one with such subscribers and one without.
+//! The `deaf` scenario: how subscribers that never read affect the others. It compares two
+//! identical servers, one with such subscribers and one without.
 
 use std::io;
 
@@ -12,12 +13,12 @@ use crate::harness::target::Target;
 use crate::report::{Plot, Report, median, rounded, shown};
 use crate::scenarios::fanout::{self, Length, Load, Round, Stage};
 
-/// The table of this scenario.
+/// The title of this scenario's table.
 pub(crate) const TITLE: &str = "deaf: subscribers beside some that never read";
-/// The server whose subscribers all read.
+/// The name of the server whose subscribers all read.
 pub(crate) const ALL_READ: &str = "all read";
 
-/// Measures both in turns.
+/// Measures both servers in alternating rounds.
 pub(crate) fn run(
     common: &Common,
     options: &Deaf,

@@ -1,4 +1,4 @@
-//! Questions for one service, each as soon as one is answered, and how long each takes; beside a server that sends the same datagrams back.
+//! The `dns` scenario: closed-loop queries for one service, compared with a UDP echo server.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, TcpStream, UdpSocket};
@@ -19,19 +19,19 @@ use crate::harness::progress::Progress;
 use crate::harness::target::Target;
 use crate::report::{Plot, Report, median, rounded};
 
-/// The table of this scenario.
+/// The title of this scenario's table.
 const TITLE: &str = "dns: questions for one service";
-/// A question for it, without its number.
+/// A DNS query for the service, without the leading id.
 const QUESTION: &[u8] =
     b"\x01\0\0\x01\0\0\0\0\0\0\x03com\x07example\x04Echo\x08rollcall\0\0\x01\0\x01";
 const SERVICE: &str = "com.example.Echo";
-/// Nobody waits longer for a datagram: it is lost.
+/// The time after which a datagram counts as lost.
 const PATIENCE: Timespec = Timespec {
     tv_sec: 2,
     tv_nsec: 0,
 };
 
-/// One server, and whoever asks it.
+/// One server with its client.
 struct Stage {
     target: Target,
     socket: UdpSocket,
@@ -46,7 +46,7 @@ struct Round {
     micros: Histogram<u64>,
 }
 
-/// Measures both in turns.
+/// Measures both servers in alternating rounds.
 pub(crate) fn run(
     common: &Common,
     options: &Dns,
@@ -86,7 +86,7 @@ fn draw(stages: &[Stage], outstanding: usize, report: &mut Report) {
     report.plot(TITLE, Plot::distribution(title, "ms", names.zip(&times)));
 }
 
-/// Has the service provided for as long as the run may take.
+/// Registers the providers with a TTL that outlasts the run.
 fn publish(target: &Target, providers: u8) -> io::Result<()> {
     let address = target.address_of_nacos_http()?.socket;
     for provider in 1..=providers {
@@ -105,7 +105,7 @@ fn publish(target: &Target, providers: u8) -> io::Result<()> {
 }
 
 impl Stage {
-    /// Has each question answered once.
+    /// Connects and runs one warm-up query per id.
     fn new(target: Target, outstanding: usize) -> io::Result<Self> {
         let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
         socket.connect(target.address.socket)?;
@@ -121,7 +121,7 @@ impl Stage {
         Ok(stage)
     }
 
-    /// Asks for so long, and waits for the last answers.
+    /// Sends queries for `length`, then waits for the remaining responses.
     fn round(&mut self, length: Duration) -> io::Result<()> {
         let (meter, start) = (Meter::start(&self.target), Instant::now());
         let mut micros = Histogram::new(3).expect("a valid precision");
@@ -166,7 +166,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Of all rounds, in nanoseconds.
+    /// The latencies of all rounds, in nanoseconds.
     fn times(&self) -> Histogram<u64> {
         let mut all = Histogram::new(3).expect("a valid precision");
         let rounds = self.rounds.iter();

@@ -1,8 +1,10 @@
-//! One change until all N subscribers have it, and what a delivery costs the server.
+//! The `fanout` scenario: the time until one change reaches all N subscribers, and the server's CPU
+//! time per delivery.
 //!
-//! Each subscriber has a connection of its own, as in a deployment. All servers stand ready at once and take turns; an idle one costs
-//! nothing. Between two changes a ping makes sure that the server is done with the acknowledgements of the last. Clients of every server run
-//! in the same loop; what they say differs, and stands in [`crate::peers`].
+//! Each subscriber has its own connection, as in production. All servers run at once and are
+//! measured in alternating rounds; an idle server costs nothing. Between changes, a ping ensures
+//! that the server has processed the previous acknowledgements. All servers are driven by the same
+//! loop, with the protocols in [`crate::peers`].
 
 mod failures;
 mod findings;
@@ -30,36 +32,39 @@ use failures::Failures;
 use turns::Others;
 pub(crate) use turns::{alternate, turns};
 
-/// How long the answer to a ping may take until it counts as lost.
+/// The time after which a ping counts as lost.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// The same for a change; while a server takes it, nobody pings the others.
+/// The time after which a change counts as lost. It is short because the other servers are not
+/// pinged in the meantime.
 const DELIVERY_MAX: Duration = Duration::from_secs(10);
-/// Deliveries of a round where the number of changes is not given.
+/// Deliveries per round if `--changes` is not given.
 const DELIVERIES_PER_ROUND: usize = 20_000;
-/// How long all subscribers together may take until they have subscribed: 9,000 take the slowest server we know some seconds.
+/// The time limit for all subscriptions. The slowest known server needs several seconds for 9,000.
 const SET_UP_MAX: Duration = Duration::from_secs(60);
-/// Subscribers that register at once while a stage is set up.
+/// Subscribers that register at once during setup.
 const SET_UP_BATCH: usize = 500;
-/// Descriptors for everything that is no client.
+/// File descriptors reserved for purposes other than clients.
 const SPARE_DESCRIPTORS: usize = 100;
-/// How often idle clients ping, where the server insists: before the 10 s after which a kernel asks silent clients whether they live. It asks all
-/// of a fan-out's in a few moments, which on loopback takes the time of the server whose turn it is.
+/// The ping interval of idle clients, for servers that require pings. It is below the 10 s TCP
+/// keepalive time: the kernel would probe all connections almost at once, which on loopback takes
+/// CPU time from the server being measured.
 const PING_EVERY: Duration = Duration::from_secs(8);
-/// How long a server whose turn it is not is waited for when it is pinged.
+/// How long to wait for the ping response of an idle server.
 const PING_MAX: Duration = Duration::from_secs(1);
-/// No further change is begun in a round after this time where their number is not given: a server that takes half a second for each would make
-/// a run of many rounds take an hour.
+/// The round duration after which no further change starts, if `--changes` is not given. Otherwise
+/// a server that needs 500 ms per change could stretch a run to an hour.
 const ROUND_MAX: Duration = Duration::from_secs(2);
-/// A server of others whose turns with one load took longer together has no further one: [`CHANGES_MIN`] alone would let one that is about to
-/// fail take minutes.
+/// The total time per load after which a third-party server is dropped. With only [`CHANGES_MIN`],
+/// a nearly failing server could take minutes.
 const TURNS_MAX: Duration = Duration::from_secs(60);
-/// Changes that make a round at least.
+/// The minimum number of changes per round.
 const CHANGES_MIN: usize = 3;
 
-/// The table of this scenario.
+/// The title of this scenario's table.
 pub(crate) const TITLE: &str = "fanout: one change until all have it";
 
-/// Measures every number of subscribers with every payload, the smallest first: a server that fails is not put to more.
+/// Measures every subscriber count with every payload, smallest first. A server that fails skips
+/// the larger loads.
 pub(crate) fn run(
     common: &Common,
     options: &Fanout,
@@ -90,7 +95,8 @@ fn smallest_first(sizes: &[usize]) -> Vec<usize> {
     sizes
 }
 
-/// Measures servers in turns with loads of one number of subscribers, which come once and stay.
+/// Measures the servers under loads with the same subscriber count. The subscribers connect only
+/// once.
 fn side_by_side(
     common: &Common,
     loads: &[Load],
@@ -115,19 +121,19 @@ fn side_by_side(
     Ok(())
 }
 
-/// What every server is put to.
+/// The load applied to every server.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
-    /// Subscribers, each with a connection of its own.
+    /// The number of subscribers, each with its own connection.
     pub(crate) subscribers: usize,
-    /// Published bytes.
+    /// The size of the published value in bytes.
     pub(crate) payload: usize,
-    /// How long a round is.
+    /// The length of a round.
     pub(crate) length: Length,
 }
 
 impl Load {
-    /// Whether it asks no more than another.
+    /// Whether this load is no larger than `other` in both dimensions.
     fn is_within(self, other: Self) -> bool {
         self.subscribers <= other.subscribers && self.payload <= other.payload
     }
@@ -145,22 +151,22 @@ impl fmt::Display for Load {
     }
 }
 
-/// How long a round is.
+/// The length of a round.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Length {
     changes: usize,
-    /// The time after which it ends early, with fewer changes.
+    /// The time after which the round ends early, with fewer changes.
     at_most: Duration,
 }
 
 impl Length {
-    /// As asked for, or what suits this many subscribers.
+    /// Returns the requested length, or the default for this subscriber count.
     fn of(options: &Fanout, subscribers: usize) -> Self {
         let given = options.changes.map(Self::exactly);
         given.unwrap_or_else(|| Self::usual(subscribers))
     }
 
-    /// So many changes, however long they take.
+    /// A fixed number of changes without a time limit.
     pub(crate) fn exactly(changes: usize) -> Self {
         Self {
             changes,
@@ -168,12 +174,12 @@ impl Length {
         }
     }
 
-    /// How many changes there are, unless they take too long.
+    /// The number of changes, unless the time limit ends the round first.
     pub(crate) fn changes(self) -> usize {
         self.changes
     }
 
-    /// What suits this many subscribers.
+    /// The default length for this subscriber count.
     pub(crate) fn usual(subscribers: usize) -> Self {
         Self {
             changes: (DELIVERIES_PER_ROUND / subscribers.max(1)).clamp(CHANGES_MIN, 100),
@@ -182,8 +188,8 @@ impl Length {
     }
 }
 
-/// The servers that take turns. Where this process may not open as many descriptors as all of them need at once, the first takes turns with
-/// some of the others, then with the rest.
+/// Splits the servers into groups that fit the file descriptor limit. The first server is part of
+/// every group.
 fn groups(common: &Common, subscribers: usize) -> Vec<Common> {
     let descriptors = usize::try_from(host::raise_descriptors()).unwrap_or(usize::MAX);
     let at_once = descriptors.saturating_sub(SPARE_DESCRIPTORS) / (subscribers + 1);
@@ -205,37 +211,38 @@ pub(crate) struct Stage {
     audience: Audience,
     changes: u64,
     pinged: Instant,
-    /// What its turns with this load took.
+    /// The total time of its rounds under the current load.
     spent: Duration,
     pub(crate) rounds: Vec<Round>,
 }
 
-/// One turn of a server.
+/// The result of one round.
 pub(crate) struct Round {
-    /// When each change was published, and how long until everyone had it.
+    /// When each change was published, and how long it took to reach all subscribers.
     changes: Vec<(Instant, Duration)>,
-    /// How long each delivery took.
+    /// The latency of each delivery.
     deliveries: Histogram<u64>,
     pub(crate) window: Window,
 }
 
 impl Round {
-    /// How long half of the changes took.
+    /// The median time for a change to reach all subscribers.
     pub(crate) fn p50_ms(&self) -> f64 {
         median(self.changes.iter().map(|(_, whole)| ms(*whole)))
     }
 
-    /// The same if the server had never waited for its clients: it cannot have been faster than its own CPU time.
+    /// A lower bound of the median, as if the server had never waited for its clients: it cannot be
+    /// faster than its CPU time.
     fn least_ms(&self) -> f64 {
         self.p50_ms() * self.window.server_busy().map_or(1.0, |busy| busy.min(1.0))
     }
 
-    /// Within which time nearly all deliveries came.
+    /// The 99th percentile of delivery latency.
     pub(crate) fn p99_ms(&self) -> f64 {
         self.deliveries.value_at_quantile(0.99) as f64 / 1e6
     }
 
-    /// How many deliveries there were.
+    /// The number of deliveries.
     pub(crate) fn count(&self) -> usize {
         usize::try_from(self.deliveries.len()).expect("a run ends")
     }
@@ -247,7 +254,7 @@ impl Round {
 }
 
 impl Stage {
-    /// Lets the subscribers come.
+    /// Connects the publisher and the subscribers.
     pub(crate) fn set_up(target: Target, subscribers: usize) -> io::Result<Self> {
         let mut stage = Self {
             clients: Clients::new()?,
@@ -284,8 +291,8 @@ impl Stage {
         Ok(stage)
     }
 
-    /// Has the publisher say nothing more, while its connection stays, until the subscribers are shown something else than it said last. False
-    /// if that takes too long.
+    /// Silences the publisher without closing its connection, and waits until subscribers receive a
+    /// list without its value. Returns false on timeout.
     pub(crate) fn freeze_publisher(&mut self, within: Duration) -> io::Result<bool> {
         self.change(1)?;
         self.clients.read(PUBLISHER, false)?;
@@ -304,19 +311,19 @@ impl Stage {
         Ok(true)
     }
 
-    /// Forgets what was measured, to be put to another load.
+    /// Clears the measurements for the next load.
     fn begin_again(&mut self) {
         self.spent = Duration::ZERO;
         self.rounds.clear();
         self.audience.forgive();
     }
 
-    /// Measures some changes. What the others need meanwhile is done between them and does not count.
+    /// Measures one round. Idle servers are pinged between changes, outside the measured time.
     fn round(&mut self, load: Load, others: &mut Others<'_>) -> io::Result<()> {
         let Load {
             length, payload, ..
         } = load;
-        // Warm caches and an awake CPU, as after the first of many changes.
+        // Warm up the caches and wake the CPU.
         self.change(payload)?;
         self.audience.deliveries = times();
         let mut pieces = Vec::new();
@@ -342,14 +349,14 @@ impl Stage {
         Ok(())
     }
 
-    /// Publishes, and waits until everyone has it and the server is done with it.
+    /// Publishes a change and waits until all subscribers have it and the server is idle.
     fn change(&mut self, payload: usize) -> io::Result<(Instant, Duration)> {
         let whole = self.deliver(payload)?;
         self.settle()?;
         Ok((self.audience.published_at, whole))
     }
 
-    /// Publishes, and waits until everyone has it.
+    /// Publishes a change and waits until all subscribers have it.
     pub(crate) fn deliver(&mut self, payload: usize) -> io::Result<Duration> {
         self.changes += 1;
         let text = wire::text(self.changes, payload);
@@ -369,11 +376,11 @@ impl Stage {
         Ok(self.audience.published_at.elapsed())
     }
 
-    /// Lets so many subscribers never read again; the others are watched.
+    /// Makes `count` subscribers stop reading. Only the others are measured.
     pub(crate) fn deafen(&mut self, count: usize) -> io::Result<()> {
         let subscribers = self.audience.versions.len();
         for number in 0..count.min(subscribers) {
-            // Spread over all, as they are over a server's lists.
+            // Spread them evenly over the server's subscriber list.
             let subscriber = number * subscribers / count;
             self.audience.is_deaf[subscriber] = true;
             self.clients.read(subscriber + 1, false)?;
@@ -381,12 +388,12 @@ impl Stage {
         Ok(())
     }
 
-    /// Deliveries from the start of the server, those of the warm-up included.
+    /// Deliveries since the server started, including the warm-up.
     pub(crate) fn all_deliveries(&self) -> usize {
         usize::try_from(self.changes).expect("a run ends") * self.audience.versions.len()
     }
 
-    /// What the server did wrong, if anything.
+    /// Describes the server's misbehavior, if any.
     pub(crate) fn problem(&self) -> Option<String> {
         let Audience {
             wrong,
@@ -402,7 +409,7 @@ impl Stage {
         })
     }
 
-    /// Waits until the server has done what was asked of it.
+    /// Waits until the server has processed all earlier requests.
     fn settle(&mut self) -> io::Result<()> {
         self.ping()?;
         if self.poll_until(PATIENCE, |audience| audience.pings == 0)? {
@@ -419,12 +426,13 @@ impl Stage {
         self.clients.send(PUBLISHER, &ping)
     }
 
-    /// Whether its clients said nothing for so long that they should.
+    /// Whether the clients are due for a keepalive ping.
     fn is_silent(&self) -> bool {
         self.pinged.elapsed() >= PING_EVERY
     }
 
-    /// Keeps every connection alive while the other servers have their turns, and hears what the server asks meanwhile.
+    /// Keeps all connections alive while other servers are measured, and handles requests from the
+    /// server.
     fn ping_all(&mut self) -> io::Result<()> {
         self.pinged = Instant::now();
         if self.audience.dialect.must_ping() {
@@ -435,12 +443,13 @@ impl Stage {
             }
         }
         self.ping()?;
-        // Until it is done with them, or the next server would be measured beside it.
+        // Wait until the pings are processed, or they would compete with the next server's
+        // measurement.
         self.poll_until(PING_MAX, |audience| audience.pings == 0)?;
         Ok(())
     }
 
-    /// What went wrong, with what else was seen of it.
+    /// Builds an error that includes the fault counters.
     fn fault(&self, what: &str) -> io::Error {
         let Audience { wrong, closed, .. } = self.audience;
         io::Error::other(format!(
@@ -461,16 +470,16 @@ impl Stage {
     }
 }
 
-/// All subscribers, and what each was shown.
+/// All subscribers and what they have received.
 struct Audience {
     dialect: Box<dyn Dialect>,
     published_at: Instant,
-    /// The last version each was shown; their connections are numbered from 1.
+    /// The last version received by each subscriber, indexed by connection minus 1.
     versions: Vec<i64>,
-    /// Who never reads; nothing is expected of them.
+    /// Whether each subscriber has stopped reading. No deliveries are expected for those.
     is_deaf: Vec<bool>,
     missing: usize,
-    /// Pings of the publisher that are not answered.
+    /// The publisher's unanswered pings.
     pings: usize,
     wrong: u64,
     stale: u64,
@@ -494,7 +503,7 @@ impl Audience {
         }
     }
 
-    /// Counts from zero what was told.
+    /// Resets the fault counters.
     fn forgive(&mut self) {
         (self.wrong, self.stale, self.closed) = (0, 0, 0);
     }
@@ -542,7 +551,7 @@ impl Receives for Audience {
     }
 
     fn closed(&mut self, connection: usize) {
-        // A server may end a connection on which nobody reads.
+        // A server may close a connection that is never read.
         self.closed += u64::from(!self.is_deaf(connection));
     }
 }

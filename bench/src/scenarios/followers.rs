@@ -1,5 +1,5 @@
-//! Whoever follows a service without being a client of SOFARegistry: watchers over plain HTTP, and programs with `rollcall-client`. A change until
-//! all have it, beside clients over Bolt, and what a watcher costs that does nothing.
+//! The `followers` scenario: HTTP watchers and `rollcall-client` subscribers. It compares their
+//! fan-out latency with raw Bolt clients and measures the memory of an idle watcher.
 
 mod programs;
 
@@ -17,11 +17,11 @@ use crate::scenarios::idle;
 
 use programs::Programs;
 
-/// The tables.
+/// The table titles.
 const PROGRAMS: &str = "followers: a change for programs with the Rust client";
 const MEMORY: &str = "followers: what a watcher costs that does nothing";
 
-/// Measures, then judges.
+/// Measures, then evaluates the goals.
 pub(crate) fn run(
     common: &Common,
     options: &Followers,
@@ -59,7 +59,8 @@ fn measure(
     )
 }
 
-/// Lets programs take turns with clients that do only what a load generator must.
+/// Compares `rollcall-client` subscribers with the load generator's minimal clients in alternating
+/// rounds.
 fn programs(
     common: &Common,
     options: &Followers,
@@ -83,7 +84,7 @@ fn programs(
     Ok(())
 }
 
-/// Holds what was measured against the numbers to reach.
+/// Evaluates the goals.
 fn judge(options: &Followers, report: &mut Report) {
     let subscribers = ("subscribers", options.subscribers.into());
     let p50 = |report: &Report, kind: Kind| {

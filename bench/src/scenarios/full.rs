@@ -1,8 +1,10 @@
-//! As many registrations as the largest user of SOFARegistry has, or a part of them, on one server: what each takes, how it serves meanwhile, and
-//! how soon it is back from a kill.
+//! The `box` scenario: one server holds the registrations of the largest SOFARegistry deployment,
+//! or a fraction of them. It measures memory per item, performance under that load, and restart
+//! time after a kill.
 //!
-//! Ten million publishers and forty million subscriptions come on two million connections there. Here fewer sockets have more of each, where
-//! descriptors end; what the others would take is added, and both sums are shown.
+//! That deployment has ten million publishers and forty million subscriptions on two million
+//! connections. File descriptor limits force fewer sockets here, with more registrations each. The
+//! memory of the missing connections is extrapolated, and both totals are reported.
 
 mod population;
 
@@ -23,21 +25,21 @@ use crate::scenarios::fanout::{self, Length, Load};
 use crate::scenarios::publish;
 use population::{CONNECTIONS, Population, Step};
 
-/// Of a change, while all of it is loaded.
+/// Subscribers in the fan-out on the loaded server.
 const SUBSCRIBERS: usize = 1_000;
-/// What the whole of it needs of a host, with the kernel's part and the load generator's.
+/// The host memory needed for the full size, including the kernel and the load generator.
 const HOST_BYTES: u64 = 16 << 30;
-/// Which part is taken where nobody says it, and the host has the memory.
+/// The default divisor, if the host has enough memory.
 const EVERYDAY_PART: u64 = 8;
-/// Short turns in place of a long one, as for [`crate::scenarios::cores`].
+/// Short rounds per requested round, as in [`crate::scenarios::cores`].
 const ROUNDS: usize = 3;
-/// The tables.
+/// The table titles.
 const EACH: &str = "box: what each takes";
 const KINDS: &str = "box: memory by kind, as the server tells it";
 const SERVING: &str = "box: serving meanwhile, beside an empty server";
 const KILLED: &str = "box: killed, and started again";
 
-/// Loads a server step by step, has it take turns with an empty one, and kills it.
+/// Fills a server step by step, compares it with an empty one, and kills it.
 pub(crate) fn run(
     common: &Common,
     options: &Full,
@@ -65,7 +67,7 @@ pub(crate) fn run(
     let both = vec![target, Target::start(common.spawn, seats, cores)?];
     let mut target = serve(both, &mut all, ROUNDS * common.rounds, report)?;
     all.problem().into_iter().for_each(|it| report.problem(it));
-    // Their connections are open still, or the server would have taken them off.
+    // The connections are still open; otherwise the server would have removed the publishers.
     let start = target.crash(seats, cores)?;
     let replayed: u64 = start.replayed.iter().map(|core| core.publishers).sum();
     if replayed < all.publishers() as u64 {
@@ -90,15 +92,15 @@ pub(crate) fn run(
     Ok(())
 }
 
-/// What a server took, in bytes.
+/// A server's memory usage in bytes.
 struct Taken {
     empty: f64,
     filled: f64,
-    /// For each of a step, beyond its text.
+    /// The bytes per item of each step, excluding the published value.
     each: [f64; Step::ALL.len()],
 }
 
-/// Has everybody come.
+/// Registers the whole population and measures memory after each step.
 fn fill(
     all: &mut Population,
     target: &Target,
@@ -205,7 +207,7 @@ fn judge_memory(all: &Population, taken: &Taken, report: &mut Report) {
     }
 }
 
-/// Holds what the server says of its memory, and the most that it ever had, against what it has.
+/// Compares the server's own memory accounting and its peak memory with its resident memory.
 fn tell_kinds(target: &Target, report: &mut Report) -> io::Result<()> {
     let resident = (target.resident_kib().unwrap_or_default() << 10) as f64;
     let mut told = 0.0;
@@ -237,7 +239,8 @@ fn tell_kinds(target: &Target, report: &mut Report) -> io::Result<()> {
     Ok(())
 }
 
-/// Changes and registrations of others, by turns with those of an empty server; gives the loaded one back.
+/// Compares fan-out and registrations on the loaded and the empty server. Returns the loaded
+/// server.
 fn serve(
     both: Vec<Target>,
     all: &mut Population,
@@ -306,7 +309,8 @@ fn serve(
     Ok(stages.swap_remove(0).target)
 }
 
-/// Adds a row for the rounds of both, and gives the median of their ratios.
+/// Adds a row for the rounds of the loaded and the empty server, and returns the median of their
+/// ratios.
 fn tell(what: &str, rounds: [Vec<f64>; 2], report: &mut Report) -> f64 {
     let [loaded, empty] = rounds;
     let ratios = loaded.iter().zip(&empty).map(|(one, other)| one / other);

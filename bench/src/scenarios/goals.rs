@@ -1,7 +1,7 @@
-//! Every number to reach, measured in one run.
+//! The `goals` scenario: measures all single-node performance goals in one run.
 //!
-//! Each step runs a scenario as anyone would and adds its tables and plots; the numbers are then read from those tables, so that what is judged
-//! is what is shown.
+//! Each step runs a regular scenario and adds its tables and plots. The goals are then read from
+//! those tables, so the evaluation matches what is shown.
 
 use std::io;
 
@@ -23,15 +23,15 @@ use crate::scenarios::{
     apart, cores, curious, deaf, fanout, idle, journal, nacos, neighbours, publish, storm,
 };
 
-/// The servers of others that numbers are held against.
+/// The third-party servers that goals are compared with.
 pub(crate) const PEERS: [Kind; 3] = [Kind::Redis, Kind::Sofaregistry, Kind::Rnacos];
-/// Published bytes of a fan-out.
+/// The size of the published value in fan-outs.
 const PAYLOAD: usize = 1 << 10;
 const OUTSTANDING: [usize; 2] = [1, 32];
-/// A storm starts a fresh server each time.
+/// The maximum number of storm rounds. Each starts a fresh server.
 const STORMS: usize = 3;
 
-/// How large everything is.
+/// The sizes and durations of all steps.
 #[derive(Debug)]
 struct Sizes {
     many: usize,
@@ -40,14 +40,14 @@ struct Sizes {
     connections: usize,
     idle: [usize; 2],
     records: usize,
-    /// How long the server rests before its memory is read.
+    /// The idle time before the server's memory is read.
     rest_ms: u64,
     round_ms: u64,
     load_ms: u64,
     after_s: u64,
 }
 
-/// As the numbers name it.
+/// The sizes for which the goals are defined.
 const FULL: Sizes = Sizes {
     many: 1_000,
     most: 9_000,
@@ -61,7 +61,7 @@ const FULL: Sizes = Sizes {
     after_s: 5,
 };
 
-/// Enough to see that every number can be measured.
+/// Sizes just large enough to check that every goal can be measured.
 const SHORT: Sizes = Sizes {
     many: 50,
     most: 100,
@@ -78,10 +78,10 @@ const SHORT: Sizes = Sizes {
 /// A scenario with its options.
 type Step = fn(&Common, &Sizes, Seats, &mut Report) -> io::Result<()>;
 
-/// Who lists everything in a loop.
+/// The number of HTTP clients that list everything in a loop.
 const ASKERS: usize = 8;
 
-/// What is measured, in this sequence.
+/// The steps, in order.
 const STEPS: [(&str, Step); 13] = [
     ("fan-out to many", fan_out_to_many),
     ("fan-out to most", fan_out_to_most),
@@ -98,7 +98,8 @@ const STEPS: [(&str, Step); 13] = [
     ("Nacos clients", with_nacos),
 ];
 
-/// Takes every step, then judges. A step that fails spoils its numbers and the result, not the other steps.
+/// Runs every step, then evaluates the goals. A failed step invalidates the result but does not
+/// stop the other steps.
 pub(crate) fn run(
     common: &Common,
     options: &Goals,
@@ -131,7 +132,7 @@ pub(crate) fn run(
     Ok(())
 }
 
-/// The first server beside these, those that are not there left out.
+/// Returns options that compare the first server with `others`, skipping those not installed.
 fn beside(common: &Common, others: &[Kind]) -> Common {
     let is_there = |kind: &&Kind| !kind.is_peer() || common.vs.contains(kind);
     Common {
@@ -228,7 +229,8 @@ fn clients_at_once(
     storm::run(&common, &options, seats, report)
 }
 
-/// Connections and records on a fresh server each: what one leaves behind must not hold the other.
+/// Measures connections and publishers on separate fresh servers, so that one cannot reuse memory
+/// freed by the other.
 fn memory(common: &Common, sizes: &Sizes, seats: Seats, report: &mut Report) -> io::Result<()> {
     let mut options = Idle {
         connections: sizes.idle.to_vec(),
@@ -362,7 +364,7 @@ fn judge_fan_outs(common: &Common, sizes: &Sizes, report: &mut Report) {
         1.5,
         1.25,
     );
-    // Ours by theirs and ours by their floor give theirs by their floor.
+    // (Rollcall / floor) / (Rollcall / Redis) = Redis / floor.
     let redis = of(report, sizes.many, "redis", "cpu_ratio")
         .zip(of(report, sizes.many, "floor", "cpu_ratio"))
         .map(|(by_redis, by_floor)| by_floor / by_redis);
@@ -400,7 +402,7 @@ fn judge_against_sofaregistry(common: &Common, sizes: &Sizes, report: &mut Repor
         ),
     ];
     for (measure, subscribers, must, stretch) in goals {
-        // The ratio in the table is too small for its digits.
+        // The ratio in the table is rounded too coarsely, so compute it from the latencies.
         let p50_ms = |kind: Kind| {
             let row = [
                 ("subscribers", json!(subscribers)),
@@ -484,7 +486,7 @@ fn judge_cores(seats: Seats, report: &mut Report) {
     let registrations =
         OUTSTANDING.map(|outstanding| of(report, &cores::registrations(outstanding)));
     let [one, many] = registrations;
-    // The dearer of the two: no load may be chosen to please.
+    // Use the more expensive load, to avoid cherry-picking.
     let registration = one.zip(many).map(|(one, many)| one.max(many));
     let delivery = of(report, cores::DELIVERIES);
     let measure = "2 cores against 1 on one CPU, half crossing: server CPU per registration";

@@ -1,5 +1,5 @@
-//! What clients cost that do nothing: memory of the server and of the kernel per connection, subscription and publisher, and what is left
-//! when they are gone.
+//! The `idle` scenario: server and kernel memory per idle connection, subscription and publisher,
+//! and what remains after the clients disconnect.
 
 use std::io;
 use std::thread;
@@ -20,25 +20,25 @@ use crate::harness::wire::{self, Registration};
 use crate::report::{Moments, Plot, Report, Series, rounded, shown};
 use crate::scenarios::fanout;
 
-/// What is counted, as the table calls it.
+/// Row labels.
 pub(crate) const CONNECTION: &str = "connection + subscription";
 pub(crate) const PUBLISHER: &str = "publisher";
 /// Services that the subscriptions are spread over.
 const SERVICES: usize = 100;
-/// Publishers of one connection.
+/// Publishers per connection.
 const PUBLISHERS_PER_CONNECTION: usize = 1_000;
-/// What a publisher publishes.
+/// The published value.
 const TEXT: &str = "10.0.0.1:12200";
-/// Connections that come between two looks at the memory.
+/// Connections added between two memory samples.
 const LOOK_EVERY: usize = 500;
-/// Time between two looks when they are gone.
+/// The interval between memory samples after the clients disconnect.
 const LOOK_AFTER: Duration = Duration::from_secs(1);
-/// Steps besides those of the connections: the start, the publishers, the end.
+/// Progress steps other than the connection counts: start, publishers and end.
 const OTHER_STEPS: usize = 3;
-/// The table of this scenario.
+/// The title of this scenario's table.
 pub(crate) const TITLE: &str = "idle: what clients cost that do nothing";
 
-/// Adds clients step by step, reads the server's memory at each, and again after all left.
+/// Adds clients in steps and reads the server's memory after each step and after all disconnect.
 pub(crate) fn run(
     common: &Common,
     options: &Idle,
@@ -92,7 +92,8 @@ pub(crate) fn run(
     Ok(())
 }
 
-/// Lets many subscribers of any protocol come that do nothing, and reads what memory the server took for them.
+/// Connects `count` idle subscribers of any protocol and reports the server's memory per
+/// subscriber.
 pub(crate) fn of_subscribers(
     target: Target,
     count: usize,
@@ -134,25 +135,25 @@ struct Stage {
     target: Target,
     clients: Clients,
     crowd: Crowd,
-    /// Before what is counted came.
+    /// The baseline before the counted items were added.
     start: Memory,
-    /// How long the server is left alone before its memory or its CPU time is read.
+    /// The idle time before the server's memory or CPU time is read.
     rest: Duration,
-    /// The memory at so many connections.
+    /// Memory samples by connection count.
     grown: Vec<(usize, Memory)>,
 }
 
 /// Memory in KiB.
 #[derive(Clone, Copy, Debug, Default)]
 struct Memory {
-    /// Resident, of the server.
+    /// The server's resident memory.
     server: u64,
-    /// Slab objects, of the whole kernel.
+    /// The host's kernel slab memory.
     slab: u64,
 }
 
 impl Stage {
-    /// Lets connections come until there are so many.
+    /// Adds connections until there are `count`.
     fn subscribe(&mut self, count: usize) -> io::Result<()> {
         let first = self.grown.last().map_or(0, |(connections, _)| *connections);
         if first == 0 {
@@ -179,7 +180,7 @@ impl Stage {
         let connections = self.clients.connect(self.target.address, count)?;
         let first = connections.start;
         for connection in connections {
-            // One connection at a time: what is asked is what the records take, not what a burst takes.
+            // One connection at a time, to measure the records and not the buffers of a burst.
             self.crowd.register(
                 &mut self.clients,
                 connection..connection + 1,
@@ -205,7 +206,7 @@ impl Stage {
         }
     }
 
-    /// Reports what so many take; answers with the server's bytes of each.
+    /// Reports the memory used by `count` items and returns the server's bytes per item.
     fn tell(
         &mut self,
         what: &str,
@@ -241,7 +242,7 @@ impl Stage {
         Ok(server)
     }
 
-    /// Watches the memory for so long after all left.
+    /// Samples memory for the given time after all clients have disconnected.
     fn leave(&mut self, long: Duration, report: &mut Report) -> io::Result<Moments> {
         let end = Instant::now() + long;
         let mut line = vec![(Instant::now(), mib(self.memory().server))];
@@ -262,7 +263,7 @@ impl Stage {
         self.pause(self.rest)
     }
 
-    /// Lets time pass without leaving pushes unanswered.
+    /// Waits while still acknowledging pushes.
     fn pause(&mut self, time: Duration) -> io::Result<()> {
         let until = Instant::now() + time;
         self.clients

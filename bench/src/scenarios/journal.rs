@@ -1,8 +1,10 @@
-//! What the journal costs, and what a crash is like with it: the product beside itself without a journal, in turns, then killed with publishers.
+//! The `journal` scenario: compares Rollcall with and without its journal, then measures recovery
+//! after a kill.
 //!
-//! The data directory lies beside the programs, on their file system. Every registration says something new, so each is written down. What a
-//! registration needs anyhow is its own data: data id, group, zone, application, the registration's id as 16 bytes, the client's address as 6,
-//! and its text; everything else that is written counts as beyond, snapshots included.
+//! The data directory is on the same file system as the executables. Every registration has a new
+//! value, so each one is journaled. A registration's own data is its data id, group, zone,
+//! application, 16-byte id, 6-byte client address and value. All other bytes written count as
+//! overhead, including snapshots.
 
 mod crash;
 
@@ -24,26 +26,26 @@ use crate::report::{Moments, Plot, Report, median, rounded};
 use crate::scenarios::fanout::{self, Length, Load, Round as Changes, Stage as Fanout};
 use crate::scenarios::publish::{self, Round as Registrations, Stage as Registering};
 
-/// Registrations that each connection leaves unanswered.
+/// Registrations in flight per connection.
 const OUTSTANDING: [usize; 2] = [1, 32];
-/// How often registrations are measured anew with other processes: which memory a server gets makes 2 % for as long as it lives, and a few rounds
-/// would not tell 0.93 from 0.91 anyway.
+/// How many times registrations are measured with fresh processes. A process's memory placement
+/// shifts its results by 2 % for its lifetime, and a few rounds cannot distinguish 0.93 from 0.91.
 const LIVES: usize = 5;
-/// Changes of a round to many subscribers, and to one.
+/// Changes per round with many subscribers, and with one.
 const CHANGES: [usize; 2] = [50, 500];
-/// How long the journal may take to write what was answered.
+/// The time limit for the journal to write acknowledged registrations.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// How long it is left alone between two looks.
+/// The interval between checks for pending writes.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
-/// Subscribers of a change: those asked for, and one alone.
+/// Row labels for the requested number of subscribers and for a single one.
 const TO_MANY: &str = "many";
 const TO_ONE: &str = "one";
 
 const REGISTRATIONS: &str = "journal: registrations per second with it and without";
 const DELIVERIES: &str = "journal: one change until all have it, with it and without";
 
-/// Measures, then judges.
+/// Measures, then evaluates the goals.
 pub(crate) fn run(
     common: &Common,
     options: &Journal,
@@ -77,7 +79,7 @@ pub(crate) fn measure(
     crash::run(common, options, seats, report)
 }
 
-/// Holds what was measured against the numbers to reach.
+/// Evaluates the goals.
 pub(crate) fn judge(report: &mut Report) {
     let unjournaled = ("server", json!(Kind::Unjournaled.name()));
     let goals = [
@@ -105,7 +107,7 @@ pub(crate) fn judge(report: &mut Report) {
     let more = of(report, TO_ONE, "more_us");
     let measure = "change until 1 has it, p50, with the journal less without";
     at_most(report, measure, " us", more, 150.0, 60.0);
-    // The dearer of the two depths.
+    // Use the worse of the two pipeline depths.
     let beyond = report.figures(REGISTRATIONS, &[], "beyond_own_bytes");
     let beyond = beyond.into_iter().max_by(f64::total_cmp);
     let measure = "bytes written per registration beyond its own data";
@@ -113,7 +115,7 @@ pub(crate) fn judge(report: &mut Report) {
     crash::judge(report);
 }
 
-/// The product with its journal, then without.
+/// Starts Rollcall with its journal, then without.
 fn targets(common: &Common, seats: Seats, report: &mut Report) -> io::Result<Vec<Target>> {
     let start = |kind| Target::start(kind, seats, common.cores);
     let targets = vec![start(common.spawn)?, start(Kind::Unjournaled)?];
@@ -207,7 +209,7 @@ fn tell_registrations(
     Ok(())
 }
 
-/// Bytes written per registration, once all are.
+/// Waits for pending writes and returns the bytes written per registration.
 fn written(stage: &Registering, is_journaled: bool) -> io::Result<Option<f64>> {
     if !is_journaled {
         return Ok(None);
@@ -219,7 +221,7 @@ fn written(stage: &Registering, is_journaled: bool) -> io::Result<Option<f64>> {
     Ok(Some(bytes as f64 / stage.answered().max(1) as f64))
 }
 
-/// Waits until nothing that was answered is still to be written: answers do not wait for the journal.
+/// Waits until the journal has no pending writes. Responses do not wait for the journal.
 fn wait_for_writes(target: &Target) -> io::Result<()> {
     let start = Instant::now();
     while target.metric("rollcall_journal_bytes{of=\"pending\"}")? > 0 {

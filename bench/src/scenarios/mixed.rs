@@ -1,9 +1,12 @@
-//! A day in the life, shortened: many clients that mostly idle, a deployment that rolls through them, a few that never read, and heartbeats.
+//! The `mixed` scenario: many mostly idle clients, a rolling deployment, heartbeats, and a few
+//! clients that never read.
 //!
-//! Servers have their days one after another, not in turns: thousands of clients that say nothing while another server's come, which takes
-//! SOFARegistry a minute, are ended for it, and keeping them alive would be load on the server's CPU.
+//! Servers run one after another, not in alternating rounds. Setting up SOFARegistry takes a
+//! minute, in which another server would drop its thousands of silent clients, and keeping them
+//! alive would load the shared CPU.
 //!
-//! Three latencies are watched meanwhile: of a registration, of a heartbeat, and of a change that a few probes subscribe to.
+//! Three latencies are measured: registration, heartbeat, and the push of a change to a few probe
+//! subscribers.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -27,22 +30,23 @@ use crate::harness::timeline::{Timeline, nanos, times};
 use crate::harness::wire::{self, Registration};
 use crate::report::{Plot, Report, quantile_ms, rounded};
 
-/// How long the last answers may take until they count as lost.
+/// The time after which missing responses count as lost.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// A server that sent nothing for so long has sent all: SOFARegistry gathers changes for about a second.
+/// The silence after which a server is assumed to be done. SOFARegistry batches changes for about a
+/// second.
 const QUIET: Duration = Duration::from_secs(1);
 /// Clients that share a service.
 const CLIENTS_PER_SERVICE: usize = 50;
-/// Subscribers of the service whose changes are watched.
+/// Subscribers of the service whose push latency is measured.
 const PROBES: usize = 20;
 const PROBE_DATA_ID: &str = "com.example.Probe:1.0@DEFAULT";
-/// How often each kind of event happens, apart from the deployment, whose rate is an option.
+/// The intervals of probe changes and heartbeats. The deployment rate is an option.
 const PROBE_EVERY: Duration = Duration::from_millis(50);
 const HEARTBEAT_EVERY: Duration = Duration::from_millis(5);
 
 const TITLE: &str = "mixed: a deployment rolls through many clients";
 
-/// Lets the day pass.
+/// Runs the workload against each server.
 pub(crate) fn run(
     common: &Common,
     options: &Mixed,
@@ -68,7 +72,7 @@ struct Day {
     target: Target,
     clients: Clients,
     people: People,
-    /// The connection of each client; a redeployed one has another.
+    /// The current connection of each client. A redeployed client gets a new one.
     connections: Vec<usize>,
     probe_publisher: usize,
 }
@@ -82,7 +86,7 @@ impl Day {
             write(client, 1, out);
             2
         })?;
-        // Those who never read have got what they asked for; from here on they hear nothing.
+        // The non-reading clients have their initial lists and stop reading here.
         for client in (0..options.clients).filter(|client| is_deaf(*client, options)) {
             clients.read(client, false)?;
         }
@@ -92,7 +96,7 @@ impl Day {
             1
         })?;
         let probe_publisher = clients.connect(target.address, 1)?.start;
-        // What grew while the others came is no part of the day.
+        // Drain the pushes caused by setup, so that they are not measured.
         clients.settle(QUIET, PATIENCE, &mut crowd)?;
         let mut people = People::new(probes.start, target.kind, options);
         people.refused += crowd.refused;
@@ -145,7 +149,7 @@ impl Day {
         }
     }
 
-    /// A client ends and comes back as a new process: another connection, the same registrations one version up.
+    /// Restarts a client: a new connection sends the same registrations with the next version.
     fn redeploy(&mut self, count: usize, options: &Mixed) -> io::Result<()> {
         let client = count % options.clients;
         if is_deaf(client, options) {
@@ -167,7 +171,7 @@ impl Day {
     }
 
     fn beat(&mut self, count: usize, options: &Mixed) -> io::Result<()> {
-        // Another step than that of the deployment, so that the two meet different clients.
+        // Use a different stride than the deployment, so that the two hit different clients.
         let client = count * 7 % options.clients;
         if is_deaf(client, options) {
             return Ok(());
@@ -192,7 +196,7 @@ impl Day {
     }
 }
 
-/// A few clients stop reading for ever.
+/// Whether a client is one of those that stop reading.
 fn is_deaf(client: usize, options: &Mixed) -> bool {
     options.deaf_percent > 0 && client % 100 < options.deaf_percent
 }
@@ -219,23 +223,23 @@ fn write(client: usize, version: i64, out: &mut Vec<u8>) {
     registration(service(), 2, client, version).subscribe(2, out);
 }
 
-/// Everyone, and what they wait for.
+/// The state of all clients and their pending requests.
 struct People {
     acknowledgement: Vec<u8>,
-    /// Which of the first connections never read.
+    /// Whether each of the initial connections never reads.
     deaf: Vec<bool>,
     first_probe: usize,
-    /// The newest change each probe saw, and under which version.
+    /// The latest change and version received by each probe.
     seen: Vec<(usize, i64)>,
     changes: Vec<Instant>,
     registered: Vec<(usize, Instant, usize)>,
     beats: Vec<(usize, Instant, usize)>,
     pushes: usize,
-    /// Pushes that showed nothing new.
+    /// Pushes without a new change.
     repeats: usize,
     refused: usize,
     wrong: usize,
-    /// Answers and changes that never came.
+    /// Responses and changes that never arrived.
     lost: usize,
     closed: usize,
     resends: Resends,
@@ -244,7 +248,7 @@ struct People {
     push: Latency,
 }
 
-/// How long one kind of event took.
+/// The latencies of one kind of event.
 struct Latency {
     times: Histogram<u64>,
     timeline: Timeline,
@@ -301,7 +305,8 @@ impl People {
             .iter()
             .filter(|(seen, _)| *seen < self.changes.len())
             .count();
-        // A heartbeat may have been sent on a connection that its client closed before the answer came.
+        // Heartbeats are not counted, because a client may close its connection before the response
+        // arrives.
         self.registered.len() + unseen
     }
 
@@ -335,7 +340,7 @@ impl People {
     }
 }
 
-/// Counts an answer; records the latency with the last one that was waited for.
+/// Counts a response, and records the latency when it is the last one expected.
 fn answered(waiting: &mut Vec<(usize, Instant, usize)>, connection: usize, latency: &mut Latency) {
     let Some(place) = waiting.iter().position(|(other, ..)| *other == connection) else {
         return;
@@ -368,7 +373,8 @@ impl Hears for People {
     }
 
     fn closed(&mut self, connection: usize) {
-        // A server may end a connection on which nobody reads. Who comes back has another number.
+        // A server may close a connection that is never read. Redeployed clients have higher
+        // connection indexes.
         let is_deaf = self.deaf.get(connection).copied().unwrap_or(false);
         self.closed += usize::from(!is_deaf);
     }

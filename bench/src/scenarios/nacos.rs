@@ -1,4 +1,4 @@
-//! Nacos clients of the product: beside its own clients, and beside r-nacos, which speaks to the same ones.
+//! The `nacos` scenario: Rollcall's Nacos clients compared with its Bolt clients, and with r-nacos.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -19,17 +19,17 @@ use crate::report::{Bound, Goal, Report, median, rounded};
 use crate::scenarios::fanout::{self, Stage};
 use crate::scenarios::idle;
 
-/// The tables.
+/// The table titles.
 const RATES: &str = "nacos: answers per second";
 const MEMORY: &str = "nacos: what a client costs that follows a service and does nothing";
 const FROZEN: &str = "nacos: how soon a client is gone that says nothing";
-/// What is asked.
+/// Row labels for the kinds of request.
 const REGISTRATIONS: &str = "registrations by gRPC";
 const BEATS: &str = "beats by HTTP";
-/// How long a client that is frozen may stay until it is given up on.
+/// How long to wait for a frozen client to be removed.
 const FROZEN_MAX: Duration = Duration::from_secs(60);
 
-/// Measures, then judges.
+/// Measures, then evaluates the goals.
 pub(crate) fn run(
     common: &Common,
     options: &Nacos,
@@ -41,7 +41,7 @@ pub(crate) fn run(
     measured
 }
 
-/// Measures changes, registrations, beats and idle clients.
+/// Measures changes, registrations, heartbeats and idle clients.
 pub(crate) fn measure(
     common: &Common,
     options: &Nacos,
@@ -88,7 +88,7 @@ pub(crate) fn measure(
     frozen(common, options, seats, report)
 }
 
-/// Lets servers take turns at answering as fast as they can.
+/// Measures the maximum request rate of each server in alternating rounds.
 fn rates<S: Speaks>(
     common: &Common,
     kinds: &[Kind],
@@ -137,7 +137,8 @@ fn rates<S: Speaks>(
     Ok(())
 }
 
-/// Has a provider fall silent while its connection stays, and waits until its subscriber is told.
+/// Silences a provider without closing its connection, and measures the time until its subscriber
+/// is notified.
 fn frozen(common: &Common, options: &Nacos, seats: Seats, report: &mut Report) -> io::Result<()> {
     if !options.frozen {
         return Ok(());
@@ -159,7 +160,7 @@ fn frozen(common: &Common, options: &Nacos, seats: Seats, report: &mut Report) -
     Ok(())
 }
 
-/// Holds what was measured against the numbers to reach.
+/// Evaluates the goals.
 pub(crate) fn judge(common: &Common, options: &Nacos, report: &mut Report) {
     let change = |report: &Report, subscribers: usize, kind: Kind, name: &str| {
         let row = [

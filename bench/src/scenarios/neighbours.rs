@@ -1,7 +1,9 @@
-//! What others wait while one core pushes to many, back to back: registrations and heartbeats on connections of their own.
+//! The `neighbours` scenario: registration and heartbeat latency on separate connections during a
+//! continuous fan-out on the same core.
 //!
-//! They are sent at fixed times by a thread that runs before the one that receives the pushes, because both share the client's CPU: what is
-//! measured is how long the server takes, not how long the load generator is busy. Latencies count from when each was due.
+//! Requests are sent at fixed times by a real-time thread, because it shares its CPU with the
+//! thread that receives the pushes. This keeps the load generator's own delay out of the result.
+//! Latency counts from the due time.
 
 use std::io;
 use std::thread;
@@ -25,29 +27,30 @@ use crate::harness::wire::{self, Registration};
 use crate::report::{Plot, Report, bytes, quantile_ms, rounded, shown};
 use crate::scenarios::fanout::Stage;
 
-/// Connections that register and beat in turn; many, so that none has two questions open while the server is slow.
+/// Connections that send the measured requests. There are enough that none has two in flight when
+/// the server is slow.
 const CONNECTIONS: usize = 100;
-/// How long the last answers may take.
+/// The time limit for the last responses.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// The quiet time is this part of the loaded one.
+/// The baseline lasts the load duration divided by this.
 const QUIET_PART: u32 = 4;
-/// Registration ids of the quiet time and of the loaded one: the versions begin anew with each, which nobody's may.
+/// The registration id kind of each phase. Versions restart in each phase, so the ids must differ.
 const QUIET: u16 = 4;
 const BUSY: u16 = 5;
 const LISTED: u16 = 6;
-/// What each publisher of the long list publishes, and who is told of each change of it.
+/// The value size of each publisher in the long list, and the number of its subscribers.
 const LISTED_TEXT: usize = 1_700;
 const LISTENERS: usize = 100;
-/// Publishers on one connection.
+/// Publishers per connection.
 const PUBLISHERS_EACH: usize = 1_000;
-/// The table of this scenario.
+/// The title of this scenario's table.
 pub(crate) const TITLE: &str = "neighbours: others, while one core pushes to many back to back";
-/// What others are called in the table when the server pushes.
+/// The row label of the fan-out phase.
 pub(crate) const LOADED: &str = "back to back";
-/// The same when what it pushes is a list of many publishers.
+/// The row label of the long-list phase.
 pub(crate) const LONG: &str = "a long list";
 
-/// Watches the others without load, then with it.
+/// Measures latency without background load, then with it.
 pub(crate) fn run(
     common: &Common,
     options: &Neighbours,
@@ -108,17 +111,17 @@ pub(crate) fn run(
     Ok(())
 }
 
-/// What was seen in one stretch of time.
+/// The measurements of one phase.
 struct Watched {
     waits: Waits,
     pushes: usize,
     window: Window,
 }
 
-/// Makes a change, waits until everybody has it, and tells how many pushes that were.
+/// Publishes a change, waits until all subscribers have it, and returns the number of pushes.
 type Push<'a> = &'a mut dyn FnMut() -> io::Result<usize>;
 
-/// Watches the others for so long, while changes follow each other if there are any.
+/// Measures request latency for the given time while calling `push`, if any, in a loop.
 fn watch(
     meter: Meter,
     address: Address,
@@ -144,7 +147,7 @@ fn watch(
     })
 }
 
-/// A service whose list is long, and all of it in each push.
+/// A service with a long list, which every push carries in full.
 struct LongList {
     clients: Clients,
     crowd: Crowd,
@@ -191,7 +194,7 @@ impl LongList {
     }
 }
 
-/// The registration of somebody in the long list.
+/// Builds a registration for the long list.
 fn listed(kind: u16, number: usize, version: usize) -> Registration {
     Registration {
         data_id: "com.example.Long:1.0@DEFAULT".to_owned(),
@@ -200,14 +203,14 @@ fn listed(kind: u16, number: usize, version: usize) -> Registration {
     }
 }
 
-/// Has a publisher of the long list publish a text of this number.
+/// Appends a registration that publishes value number `text` to the long list.
 fn publish(publisher: usize, text: usize, version: usize, frames: &mut Vec<u8>) {
     let text = wire::text(text as u64, LISTED_TEXT);
     let boxes = [text.as_str()].into_iter().collect();
     listed(7, publisher, version).publish(0, &boxes, frames);
 }
 
-/// What the others sent, and how long they waited.
+/// The measured requests and their latencies.
 struct Waits {
     due: Vec<Instant>,
     registration: Histogram<u64>,
@@ -219,7 +222,7 @@ struct Waits {
 }
 
 impl Waits {
-    /// Registers and beats by turns, each so often per second.
+    /// Sends registrations and heartbeats alternately, each at `rate` per second.
     fn of(address: Address, rate: u32, long: Duration, kind: u16) -> io::Result<Self> {
         let mut waits = Self {
             due: Vec::new(),
@@ -252,7 +255,8 @@ impl Waits {
     }
 }
 
-/// Every other one is a registration; the number is its request id.
+/// Encodes a registration for even numbers and a heartbeat for odd ones. The number is the request
+/// id.
 fn question(number: u32, kind: u16) -> Vec<u8> {
     let mut frame = Vec::new();
     if number % 2 == 1 {

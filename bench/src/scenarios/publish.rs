@@ -1,6 +1,8 @@
-//! Registrations per second: each connection keeps so many unanswered, and every answer lets it send the next.
+//! The `publish` scenario: registration throughput with a fixed number of requests in flight per
+//! connection.
 //!
-//! Each connection renews publishers of its own, each time with another text, so that every registration changes something.
+//! Each connection republishes its own publishers with a new value each time, so every registration
+//! is a real change.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -22,15 +24,15 @@ use crate::harness::timeline::{Timeline, nanos, times};
 use crate::harness::wire::{self, Registration};
 use crate::report::{Plot, Report, median, rounded};
 
-/// How long the answers of a round may take to come in at its end.
+/// The time limit for the remaining responses at the end of a round.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Publishers of a connection, which it renews in turn.
+/// Publishers per connection, republished round-robin.
 const PUBLISHERS: usize = 64;
 
-/// The table of this scenario.
+/// The title of this scenario's table.
 pub(crate) const TITLE: &str = "publish: registrations per second";
 
-/// Measures every depth of outstanding registrations.
+/// Measures every pipeline depth.
 pub(crate) fn run(
     common: &Common,
     options: &Publish,
@@ -46,7 +48,7 @@ pub(crate) fn run(
     Ok(())
 }
 
-/// Lets servers take turns at one depth.
+/// Measures the servers in alternating rounds at one pipeline depth.
 pub(crate) fn turns(
     targets: Vec<Target>,
     options: &Publish,
@@ -85,7 +87,7 @@ pub(crate) struct Generator {
     load: Load,
 }
 
-/// One turn of a server.
+/// The result of one round.
 pub(crate) struct Round {
     pub(crate) answered: usize,
     pub(crate) window: Window,
@@ -122,12 +124,12 @@ impl Stage {
         Ok(())
     }
 
-    /// Registrations answered from the start of the server.
+    /// Responses received since the server started.
     pub(crate) fn answered(&self) -> usize {
         self.generator.answered()
     }
 
-    /// Bytes of a registration that nobody could leave out, on average.
+    /// The average minimum size of a registration's data, in bytes.
     pub(crate) fn own_bytes_each(&self) -> f64 {
         let senders = &self.generator.load.senders;
         let frames = || senders.iter().flat_map(|sender| &sender.frames);
@@ -135,14 +137,14 @@ impl Stage {
         all as f64 / frames().count() as f64
     }
 
-    /// What the server did wrong, if anything.
+    /// Describes the server's misbehavior, if any.
     pub(crate) fn problem(&self) -> Option<String> {
         self.generator.problem(&self.target)
     }
 }
 
 impl Generator {
-    /// Opens the connections; their publishers are numbered from those of connection `first`.
+    /// Opens the connections. Publisher numbering starts at connection index `first`.
     pub(crate) fn connect(
         target: &Target,
         options: &Publish,
@@ -157,7 +159,7 @@ impl Generator {
         })
     }
 
-    /// Lets one more connection subscribe to everything.
+    /// Adds a connection that subscribes to every service.
     fn listen(&mut self, target: &Target) -> io::Result<()> {
         let listener = self.clients.connect(target.address, 1)?.start;
         let mut frame = Vec::new();
@@ -174,7 +176,8 @@ impl Generator {
         Ok(())
     }
 
-    /// Registers for so long, then waits for what is not answered. The first of these servers is the one that is spoken to; the others help it.
+    /// Registers for `length`, then waits for the remaining responses. The clients talk to the
+    /// first of `targets`; CPU time is measured for all of them.
     pub(crate) fn round(&mut self, targets: &[&Target], length: Duration) -> io::Result<Round> {
         let meter = Meter::of_all(targets.iter().copied());
         let answered = self.load.answered;
@@ -208,12 +211,12 @@ impl Generator {
         }
     }
 
-    /// Registrations answered so far.
+    /// Responses received so far.
     pub(crate) fn answered(&self) -> usize {
         self.load.answered
     }
 
-    /// What the server did wrong, if anything.
+    /// Describes the server's misbehavior, if any.
     pub(crate) fn problem(&self, target: &Target) -> Option<String> {
         let Load {
             refused, closed, ..
@@ -227,7 +230,7 @@ impl Generator {
     }
 }
 
-/// All connections and what they wait for.
+/// The state of all connections and their pending requests.
 struct Load {
     outstanding: usize,
     senders: Vec<Sender>,
@@ -245,10 +248,10 @@ struct Load {
 
 /// A connection that publishes.
 struct Sender {
-    /// One ready frame per publisher; only its numbers change.
+    /// One prepared frame per publisher, patched for each request.
     frames: Vec<Ready>,
     sent: u32,
-    /// When each unanswered registration was sent, by request id modulo the depth.
+    /// The send time of each request in flight, by request id modulo the pipeline depth.
     sent_at: Vec<Instant>,
 }
 
@@ -305,7 +308,7 @@ impl Load {
     fn on_answer(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>) {
         self.answered += 1;
         self.under_way -= 1;
-        // Looking into one answer of a hundred keeps the load generator faster than the server.
+        // Decoding only one response in 100 keeps the load generator faster than the server.
         if self.answered.is_multiple_of(100) && !is_taken(frame) {
             self.refused += 1;
         }
@@ -345,7 +348,7 @@ impl Ready {
         let registration = Registration {
             data_id,
             register_id,
-            // Far enough from small numbers that every version has the same length on the wire.
+            // Large enough that every version has the same encoded length.
             version: 1 << 40,
         };
         let text = wire::text(0, payload);
@@ -369,7 +372,7 @@ impl Ready {
     fn append(&mut self, request_id: u32, out: &mut Vec<u8>) {
         let version = (1_i64 << 40) + i64::from(request_id);
         self.bytes[self.version_at..][..8].copy_from_slice(&version.to_be_bytes());
-        // Letters, so that the text keeps its length in every encoding.
+        // ASCII letters keep the value's length the same in every encoding.
         for (digit, byte) in self.bytes[self.text_at..][..8].iter_mut().enumerate() {
             *byte = b'a' + (request_id >> (4 * digit) & 15) as u8;
         }

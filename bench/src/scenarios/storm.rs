@@ -1,7 +1,8 @@
-//! All clients of a deployment come at once: each connects, publishes and subscribes twice. How long until everyone has every list.
+//! The `storm` scenario: all clients of a deployment connect at once, and each publishes once and
+//! subscribes twice. It measures the time until every client has complete lists.
 //!
-//! A list counts when it is complete; those pushed while it grows are acknowledged and forgotten. What clients say is written before they come,
-//! and what they hear is compared rather than decoded wherever that tells as much: one thread plays all of them.
+//! Partial lists are acknowledged and ignored. One thread runs all clients, so requests are encoded
+//! in advance, and pushes are compared as bytes instead of decoded where possible.
 
 pub(crate) mod list;
 
@@ -28,21 +29,21 @@ use crate::harness::wire::{self, Registration};
 use crate::report::{Moments, Plot, Report, median, ms, rounded, shown};
 use list::List;
 
-/// How long the storm may take until it counts as failed.
+/// The time after which the storm counts as failed.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Clients that come between two looks at what the server said.
+/// Clients that connect between two polls.
 const BATCH: usize = 50;
-/// Registrations of a client.
+/// Registrations per client.
 const REGISTRATIONS: usize = 3;
-/// Of them, the one that publishes.
+/// The registration id kind of a client's publisher.
 const PUBLISHER: u16 = 1;
-/// Its subscriptions: to its own service and to the next.
+/// Subscriptions per client: its own service and the next one.
 const SUBSCRIPTIONS: usize = 2;
 
-/// The table of this scenario.
+/// The title of this scenario's table.
 pub(crate) const TITLE: &str = "storm: everyone comes at once";
 
-/// Lets the clients come, once per round, each time to a fresh server.
+/// Runs one storm per round, each against a fresh server.
 pub(crate) fn run(
     common: &Common,
     options: &Storm,
@@ -79,7 +80,7 @@ pub(crate) fn run(
     Ok(())
 }
 
-/// What one server went through.
+/// The results of one server.
 struct Server {
     name: String,
     storms: Vec<(Deployment, Window)>,
@@ -93,7 +94,7 @@ impl Server {
         }
     }
 
-    /// Until all were served.
+    /// The median time until all clients were served, in milliseconds.
     fn whole(&self) -> f64 {
         median(self.storms.iter().map(|(storm, _)| ms(storm.whole)))
     }
@@ -138,7 +139,7 @@ fn storm(target: &Target, mut deployment: Deployment, words: &[Vec<u8>]) -> io::
     Ok(deployment)
 }
 
-/// All that a client says on its own account.
+/// Encodes all registrations of a client.
 fn words(client: usize, services: usize) -> Vec<u8> {
     let registration = |service: usize, kind| Registration {
         data_id: list::data_id(service % services),
@@ -154,18 +155,18 @@ fn words(client: usize, services: usize) -> Vec<u8> {
     frames
 }
 
-/// Tells a client's subscriptions apart.
+/// Returns the registration id kind of a subscription.
 fn subscriber(subscription: usize) -> u16 {
     PUBLISHER + 1 + u16::try_from(subscription).expect("two subscriptions")
 }
 
-/// What a client publishes; as long as what any other does.
+/// Returns a client's published value. All values have the same length.
 fn boxes(client: usize) -> Boxes {
     let text = format!("10.0.0.1:12200?client={client:08}");
     [text.as_str()].into_iter().collect()
 }
 
-/// Everyone who comes.
+/// All clients of one storm.
 struct Deployment {
     start: Instant,
     whole: Duration,
@@ -177,7 +178,7 @@ struct Deployment {
     pushes: usize,
     refused: usize,
     wrong: usize,
-    /// Pushes of no higher version than what was shown.
+    /// Pushes whose version did not increase.
     stale: usize,
     closed: usize,
     resends: Resends,
@@ -185,7 +186,7 @@ struct Deployment {
 
 #[derive(Debug)]
 struct Client {
-    /// Of its subscriptions.
+    /// The registration ids of its subscriptions.
     register_ids: [String; SUBSCRIPTIONS],
     came: Option<Instant>,
     answered: usize,
@@ -207,7 +208,7 @@ impl Deployment {
             versions: [0; SUBSCRIPTIONS],
             served: None,
         };
-        // The publishers of a service are every so many-th client.
+        // Clients are assigned to services round-robin.
         let publishers = |service: usize| (clients - service).div_ceil(services);
         let list = |service| List::new(service, publishers(service), &boxes(0));
         Self {
@@ -246,7 +247,7 @@ impl Deployment {
         self.look_at(connection);
     }
 
-    /// How long each client waited, the luckiest first.
+    /// Returns each client's wait time, in ascending order.
     fn served(&self) -> Vec<Duration> {
         let waits = self.clients.iter().filter_map(|client| client.served);
         let mut waits: Vec<_> = waits.collect();
@@ -254,7 +255,7 @@ impl Deployment {
         waits
     }
 
-    /// How many clients were served by when.
+    /// Returns the cumulative number of served clients over time.
     fn arrivals(&self) -> Vec<(Instant, f64)> {
         let times = self
             .clients
@@ -301,7 +302,7 @@ impl Hears for Deployment {
     }
 }
 
-/// The last storm of a server, beside that of the first.
+/// Reports a server's latest storm, compared with that of the first server.
 fn tell(first: &Server, server: &Server, options: &Storm, report: &mut Report) {
     let name = &server.name;
     let (storm, window) = server.storms.last().expect("it just was");

@@ -1,4 +1,4 @@
-//! What the kernel must do for one answer by datagram: it takes a batch, and sends each back as it came.
+//! The baseline for DNS: receives datagrams in batches and echoes them.
 
 use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
@@ -7,7 +7,7 @@ use rollcall_io::desk::Desk;
 use rollcall_io::executor::Ringer;
 use rustix::event::{PollFd, PollFlags, poll};
 
-/// Serves until it is ended.
+/// Serves until the process is killed.
 pub(super) fn serve() -> io::Result<()> {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
     let address = socket.local_addr()?;

@@ -1,6 +1,8 @@
-//! What the kernel must do for one change to reach N subscribers: read the publish, send one ready frame N times, read what comes back.
+//! The baseline for fan-out: reads the publish, sends one prepared frame N times and reads the
+//! acknowledgements.
 //!
-//! It behaves like the product as long as its clients set themselves up. From then on the bytes of subscribers are dropped unread.
+//! It responds like Rollcall while clients set up. After that, input from subscribers is discarded
+//! without parsing.
 
 use std::rc::Rc;
 
@@ -70,7 +72,7 @@ impl Floor {
 }
 
 fn push(change: i64, data_id: &str, boxes: &Boxes) -> Rc<[u8]> {
-    // In the range of real versions, so that the frame is as long as the product's.
+    // Use the range of real versions, so that the frame is as long as Rollcall's.
     let version = (1 << 50) + change;
     let content = wire::push_content(data_id, &wire::register_id(0, 0), version, boxes);
     let timeout_ms = i32::try_from(limits::PUSH_TIMEOUT.as_millis()).expect("a few seconds");

@@ -1,4 +1,5 @@
-//! The least that an io_uring server can be: multishot accept and receive, provided buffers, one send per connection and turn.
+//! A minimal io_uring server: multishot accept and receive, provided buffers, and one send per
+//! connection and loop iteration.
 #![expect(
     unsafe_code,
     reason = "operations and buffers shared with the kernel; everything they point to lives as long as the process"
@@ -24,15 +25,15 @@ const SUBMISSIONS: u32 = 4096;
 const GROUP: u16 = 0;
 const PAGE: usize = 4096;
 
-/// What a yardstick does with what it reads.
+/// The request handling of a baseline server.
 pub(super) trait Answers {
-    /// A frame came. What is appended to `out` is sent on the same connection.
+    /// Handles one frame. Bytes appended to `out` are sent on the same connection.
     fn frame(&mut self, connection: usize, frame: &Frame<'_>, out: &mut Vec<u8>);
 
-    /// Whether the bytes of a connection are dropped unread.
+    /// Whether a connection's input is discarded without parsing.
     fn ignores(&self, connection: usize) -> bool;
 
-    /// What is to be sent to many, taken once.
+    /// Takes the pending broadcast, if any.
     fn broadcast(&mut self) -> Option<Broadcast>;
 }
 
@@ -47,7 +48,7 @@ pub(super) struct Broadcast {
 struct Connection {
     partial: Vec<u8>,
     out: Vec<u8>,
-    /// What the kernel is sending; it does not move until that is done.
+    /// The buffer that the kernel is sending. It must not move until the send completes.
     flight: Vec<u8>,
     is_dirty: bool,
 }
@@ -58,12 +59,12 @@ struct Server<A> {
     buffers: Buffers,
     connections: Vec<Connection>,
     dirty: Vec<usize>,
-    /// Frames under way to many, with how many sends of them are not done.
+    /// Broadcast frames in flight, each with its number of incomplete sends.
     broadcasts: VecDeque<(Rc<[u8]>, usize)>,
     answers: A,
 }
 
-/// Serves until the process is ended.
+/// Serves until the process is killed.
 pub(super) fn serve(listener: &TcpListener, answers: impl Answers) -> io::Result<()> {
     let ring = IoUring::builder()
         .setup_single_issuer()
@@ -192,7 +193,8 @@ impl<A: Answers> Server<A> {
             .push_back((broadcast.frame, broadcast.to.len()));
     }
 
-    /// A frame is kept until as many sends are done as there were of it and of those before it.
+    /// Releases the oldest frame once as many sends have completed as were submitted for it and all
+    /// earlier frames.
     fn on_broadcast_sent(&mut self) {
         if let Some((_, left)) = self.broadcasts.front_mut() {
             *left -= 1;
@@ -203,7 +205,8 @@ impl<A: Answers> Server<A> {
     }
 
     fn push(&mut self, entry: squeue::Entry) {
-        // SAFETY: sends point to a connection's flight or to a kept broadcast, which stay in place until the completion.
+        // SAFETY: sends point to a connection's in-flight buffer or a retained broadcast, which
+        // stay in place until the completion.
         let pushed =
             self.backlog.is_empty() && unsafe { self.ring.submission().push(&entry).is_ok() };
         if !pushed {
@@ -266,7 +269,7 @@ fn fd(connection: usize) -> Fd {
 
 fn whole_send(connection: usize, bytes: &[u8]) -> squeue::Entry {
     let len = u32::try_from(bytes.len()).expect("frames are bounded");
-    // The kernel goes on by itself where a socket takes only a part.
+    // With `MSG_WAITALL` the kernel continues a partial send by itself.
     opcode::Send::new(fd(connection), bytes.as_ptr(), len)
         .flags(libc::MSG_WAITALL | libc::MSG_NOSIGNAL)
         .build()
@@ -275,7 +278,8 @@ fn whole_send(connection: usize, bytes: &[u8]) -> squeue::Entry {
 fn set_nodelay(fd: i32) {
     let on: libc::c_int = 1;
     let size = libc::socklen_t::try_from(size_of_val(&on)).expect("four bytes");
-    // SAFETY: the descriptor was just accepted and the value outlives the call. Without the option the yardstick is only slower.
+    // SAFETY: the descriptor was just accepted and the value outlives the call. A failure only
+    // makes the baseline slower.
     unsafe {
         libc::setsockopt(
             fd,
@@ -287,7 +291,8 @@ fn set_nodelay(fd: i32) {
     };
 }
 
-/// Receive buffers, all of them the kernel's except between a completion and [`Buffers::provide`].
+/// Receive buffers. The kernel owns each one except between its completion and
+/// [`Buffers::provide`].
 struct Buffers {
     entries: *mut BufRingEntry,
     memory: *mut u8,
@@ -333,7 +338,7 @@ impl Buffers {
     }
 
     fn start(&self, buffer: u16) -> *mut u8 {
-        // SAFETY: callers name one of the buffers, all of which lie in the leaked memory.
+        // SAFETY: callers pass a valid buffer index, and all buffers lie in the leaked memory.
         unsafe {
             self.memory
                 .add(usize::from(buffer) * limits::RECEIVE_BUFFER_BYTES as usize)

@@ -1,4 +1,5 @@
-//! Decodes the frame of a registration and answers it with success: what answering costs without a registry behind it.
+//! The baseline for registrations: decodes each request and responds with success, without a
+//! registry.
 
 use rollcall_core::protocol::bolt::{Frame, Head, Kind, Status, write_heartbeat_ack};
 use rollcall_core::protocol::sofa::{
@@ -30,7 +31,7 @@ impl Answers for Toy {
     }
 }
 
-/// Appends success to a registration of any kind.
+/// Appends a success response to a publisher or subscriber registration.
 pub(super) fn answer(frame: &Frame<'_>, out: &mut Vec<u8>) {
     if let Some(base) = base(frame) {
         let response = RegisterResponse {

@@ -1,4 +1,4 @@
-//! What a server of ours tells in its log while it starts.
+//! Parses the startup log of Rollcall and the baseline servers.
 
 use std::io::{self, BufRead};
 use std::net::SocketAddr;
@@ -10,35 +10,36 @@ use serde_json::Value as Json;
 use super::START_MAX;
 use crate::harness::clients::Address;
 
-/// How a server came up.
+/// What the log reports about a server's startup.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Start {
     bolt: Option<SocketAddr>,
-    /// Where Nacos clients connect: by HTTP first, then by gRPC.
+    /// The Nacos listeners: HTTP first, then gRPC.
     nacos: Vec<SocketAddr>,
     dns: Option<SocketAddr>,
-    /// Where it tells its metrics.
+    /// The HTTP address that serves metrics.
     pub(super) http: Option<SocketAddr>,
-    /// From its exec until it said that it is ready.
+    /// The time from exec until the `ready` message.
     pub(crate) took: Duration,
-    /// What each of its cores found in its journal.
+    /// The journal replay of each core.
     pub(crate) replayed: Vec<Replayed>,
 }
 
-/// What a core found in its journal.
+/// The result of one core's journal replay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Replayed {
-    /// How many publishers.
+    /// The number of publishers replayed.
     pub(crate) publishers: u64,
-    /// How long it read.
+    /// The duration of the replay.
     pub(crate) took: Duration,
 }
 
-/// A log that is read until the server is ready, and from then on, so that it never blocks on a full pipe.
+/// A server log being read in the background. Reading continues after startup, so the server never
+/// blocks on a full pipe.
 #[derive(Debug)]
 pub(super) struct Heard(Receiver<io::Result<Start>>);
 
-/// Begins to read the log of a server.
+/// Starts a thread that reads a server's log.
 pub(super) fn hear(lines: impl BufRead + Send + 'static, executed: Instant) -> Heard {
     let (tell, heard) = mpsc::channel();
     std::thread::spawn(move || {
@@ -55,14 +56,14 @@ pub(super) fn hear(lines: impl BufRead + Send + 'static, executed: Instant) -> H
             }
             last = line;
         }
-        // Nobody listens any more when it was ready before.
+        // The receiver is gone if the server became ready earlier.
         let _ = tell.send(Err(io::Error::other(last)));
     });
     Heard(heard)
 }
 
 impl Heard {
-    /// Waits until it is ready.
+    /// Waits until the server is ready.
     pub(super) fn ready(self) -> io::Result<Start> {
         let late = |_| io::Error::other(format!("not ready within {START_MAX:?}"));
         self.0.recv_timeout(START_MAX).map_err(late)?
@@ -70,31 +71,31 @@ impl Heard {
 }
 
 impl Start {
-    /// Where its clients connect.
+    /// Returns the Bolt address.
     pub(super) fn address(&self) -> io::Result<Address> {
         let bolt = self.bolt.map(Address::from);
         bolt.ok_or_else(|| io::Error::other("no Bolt address in its log"))
     }
 
-    /// Where its Nacos clients connect.
+    /// Returns the Nacos gRPC address.
     pub(super) fn nacos_address(&self) -> io::Result<Address> {
         let grpc = self.nacos.last().copied().map(Address::from);
         grpc.ok_or_else(|| io::Error::other("no address for Nacos clients in its log"))
     }
 
-    /// Where it is asked over plain HTTP.
+    /// Returns the address of the client HTTP API.
     pub(super) fn plain_address(&self) -> io::Result<Address> {
         let http = self.nacos.first().copied().map(Address::from);
         http.ok_or_else(|| io::Error::other("no address for plain HTTP in its log"))
     }
 
-    /// Where it is asked by datagram.
+    /// Returns the DNS address.
     pub(super) fn dns_address(&self) -> io::Result<Address> {
         let dns = self.dns.map(Address::from);
         dns.ok_or_else(|| io::Error::other("no address for questions in its log"))
     }
 
-    /// The port at which they speak HTTP.
+    /// Returns the Nacos HTTP port.
     pub(super) fn nacos_http(&self) -> Option<u16> {
         Some(self.nacos.first()?.port())
     }
@@ -105,7 +106,7 @@ impl Start {
         };
         let fields = line.get("fields").unwrap_or(&line);
         let text = |name| fields.get(name).and_then(Json::as_str);
-        // The log writes numbers of 128 bits as texts.
+        // The log writes 128-bit numbers as strings.
         let number = |name| {
             let value = fields.get(name)?;
             value.as_u64().or_else(|| value.as_str()?.parse().ok())

@@ -1,4 +1,4 @@
-//! Two data centers of one node each: how much later a change is shown in the other one.
+//! Measures the extra latency of a change across two single-node data centers.
 
 use std::io;
 use std::net::SocketAddr;
@@ -17,13 +17,13 @@ use crate::harness::target::{self, Target};
 use crate::harness::timeline::{nanos, times};
 use crate::report::{Report, quantile_ms, rounded};
 
-/// The table of this measurement.
+/// The title of this step's table.
 pub(super) const TITLE: &str = "cluster: one change at a time, published in one data center";
 pub(super) const OTHER: &str = "the other one";
 const CENTERS: [(&str, u8); 2] = [("west", 200), ("east", 201)];
 const SERVICES: usize = 48;
 
-/// Measures so many changes.
+/// Measures the given number of changes.
 pub(super) fn run(seats: Seats, changes: usize, report: &mut Report) -> io::Result<()> {
     let folder = target::data_directory()?;
     let start = |(name, last)| start(name, last, folder.path(), seats);
@@ -41,7 +41,7 @@ pub(super) fn run(seats: Seats, changes: usize, report: &mut Report) -> io::Resu
     for data_id in services.iter().cycle().take(changes) {
         let from = Instant::now();
         scene.change(|changed| changed == data_id)?;
-        scene.watch()?;
+        scene.await_delivery()?;
         for (times, at) in shown.iter_mut().zip(scene.shown(data_id)) {
             let took = at.expect("it was waited for") - from;
             times.saturating_record(nanos(took));
@@ -64,7 +64,7 @@ pub(super) fn run(seats: Seats, changes: usize, report: &mut Report) -> io::Resu
     Ok(())
 }
 
-/// A node that is all there is of its center.
+/// Starts a single-node data center.
 fn start(name: &str, last: u8, folder: &Path, seats: Seats) -> io::Result<Target> {
     let address = loopback(last);
     let settings = [
@@ -77,7 +77,7 @@ fn start(name: &str, last: u8, folder: &Path, seats: Seats) -> io::Result<Target
     Target::launch(Kind::Rollcall, name, clients, &settings, seats.shared())?.ready()
 }
 
-/// Has the center at this address see another one.
+/// Adds data center `name` at loopback octet `last` as a remote of the one at octet `from`.
 fn see(from: u8, name: &str, last: u8) -> io::Result<()> {
     let (door, other) = (format!("{}:9615", loopback(from)), loopback(last));
     let mut command = Command::new(target::binary()?);

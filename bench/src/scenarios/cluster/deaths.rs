@@ -1,4 +1,4 @@
-//! Nodes are killed under clients that come back: one of them with most of the clients, or all at once.
+//! Kills nodes while clients reconnect: either the node with most clients, or all nodes at once.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -10,19 +10,20 @@ use super::nodes::Nodes;
 use super::rolling::live_on;
 use crate::report::{Report, ms};
 
-/// The table of a node that is killed with its clients.
+/// The table title for killing one node.
 pub(super) const ONE_TITLE: &str = "cluster: a node is killed with its clients";
-/// The table of all being killed.
+/// The table title for killing all nodes.
 pub(super) const ALL_TITLE: &str = "cluster: all nodes are killed at once";
-/// Over which time clients come back: longer than an owner holds what ended together.
+/// The period over which clients reconnect. It is longer than an owner holds back the removals of a
+/// mass disconnect.
 const SPREAD: Duration = Duration::from_secs(2);
-/// At most so long after the first node the last is started.
+/// The maximum delay between starting the first node and the last.
 const APART: Duration = Duration::from_secs(2);
-/// How long they are watched before the next time.
+/// The observation time between two kills.
 const QUIET: Duration = Duration::from_millis(500);
-/// Clients that come for the first time after all nodes were killed.
+/// New clients that connect for the first time after all nodes were killed.
 const VISITORS: usize = 10;
-/// Each sequence of three.
+/// All start orders of three nodes.
 const ORDERS: [[usize; 3]; 6] = [
     [0, 1, 2],
     [2, 1, 0],
@@ -32,7 +33,8 @@ const ORDERS: [[usize; 3]; 6] = [
     [0, 2, 1],
 ];
 
-/// Kills the node that has all clients but a tenth, which watch at the others; they all go on watching for so long `after`.
+/// Kills the node that has 90 % of the clients. The rest observe from the other nodes, and all keep
+/// observing for `after`.
 pub(super) fn one(
     nodes: &mut Nodes,
     clients: usize,
@@ -66,7 +68,8 @@ pub(super) fn one(
     Ok(())
 }
 
-/// Kills all nodes so often, and starts them in one sequence after the other; clients go on watching for so long `after` the last time.
+/// Kills all nodes repeatedly and restarts them in a different order each time. Clients keep
+/// observing for `after` following the last restart.
 pub(super) fn all(
     nodes: &mut Nodes,
     clients: usize,

@@ -1,4 +1,5 @@
-//! Clients that publish and subscribe, come back when their connection ends, and know what they must be shown.
+//! Clients that publish, subscribe, reconnect after a disconnect, and verify the lists they
+//! receive.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -14,27 +15,27 @@ use crate::harness::wire::{self, Registration};
 use crate::report::{Plot, Report};
 use crate::scenarios::storm::list::{List, data_id};
 
-/// How long everybody may need to have every list.
+/// The time limit for all clients to receive all their lists.
 const PATIENCE: Duration = Duration::from_secs(90);
-/// How soon a client that reaches nobody tries the next node.
+/// The delay before a client tries the next node after a failed connect.
 const AGAIN: Duration = Duration::from_millis(50);
-/// Publishers of a service.
+/// Publishers per service.
 const PUBLISHERS: usize = 20;
-/// How often clients that have nothing to say give a sign of life.
+/// The heartbeat interval of idle clients.
 const BEAT_EVERY: Duration = Duration::from_secs(20);
 const SUBSCRIPTIONS: usize = 2;
 
-/// What clients know of where they can connect.
+/// Selects the server that a client connects to.
 pub(super) trait Servers {
-    /// The one that a client takes next.
+    /// Returns the server for a client's next connection attempt.
     fn choose(&mut self, client: usize) -> Address;
 }
 
-/// Everybody.
+/// All clients and their connections.
 pub(super) struct Fleet {
     clients: Clients,
     crew: Crew,
-    /// Who tries to connect next, when, and how often it has.
+    /// Pending connection attempts: due time, client index and number of earlier attempts.
     due: Vec<(Instant, usize, usize)>,
     beat_at: Instant,
 }
@@ -42,61 +43,62 @@ pub(super) struct Fleet {
 struct Crew {
     services: Vec<Service>,
     members: Vec<Member>,
-    /// Who has, or had, each connection.
+    /// The client index of each current or past connection.
     of_connection: Vec<usize>,
-    /// Whose connection has ended.
+    /// Clients that have lost their connection.
     lost: Vec<usize>,
     acknowledgement: Vec<u8>,
-    /// Whether lists are complete from here on.
+    /// Whether setup is done, so that every list must be complete.
     is_complete: bool,
     faults: Faults,
     lists: Timeline,
     shorter: Timeline,
 }
 
-/// What no client may see.
+/// Counters of faults that no client may observe.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Faults {
-    /// Lists that lacked a publisher which was there all the time.
+    /// Lists that lacked a publisher that never left.
     pub(super) shorter: usize,
-    /// Versions below what the client had, or what all had before the nodes ended.
+    /// Pushes with a version below the client's last one, or below the highest seen before the
+    /// nodes were killed.
     pub(super) back: usize,
-    /// Registrations that were refused, and pushes for somebody else.
+    /// Refused registrations and misaddressed pushes.
     pub(super) wrong: usize,
 }
 
 struct Service {
     list: List,
     newest: i64,
-    /// What nobody may be shown less than.
+    /// The lowest version that any client may receive.
     floor: i64,
 }
 
 struct Member {
     publishes: bool,
-    /// Of its subscriptions.
+    /// The registration ids of its subscriptions.
     register_ids: [String; SUBSCRIPTIONS],
     versions: [i64; SUBSCRIPTIONS],
     answered: usize,
     complete: [bool; SUBSCRIPTIONS],
-    /// When it had every answer and list after its last connect.
+    /// When it had received all responses and lists since its last connect.
     served: Option<Instant>,
-    /// How often it has lost its connection.
+    /// The number of times it has lost its connection.
     moves: usize,
     connection: Option<usize>,
 }
 
-/// How everybody came back.
+/// The timing of a mass reconnect.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Return {
-    /// When the last of them connected.
+    /// When the last client connected.
     pub(super) connected: Instant,
-    /// When the last of them had its lists.
+    /// When the last client had received its lists.
     pub(super) served: Instant,
 }
 
 impl Fleet {
-    /// So many clients, which connect to these nodes in turn; waits until every list is complete.
+    /// Connects `count` clients to the nodes round-robin and waits until every list is complete.
     pub(super) fn gather(count: usize, nodes: &[Address]) -> io::Result<Self> {
         let services = (count / PUBLISHERS).max(1);
         let service = |service| Service {
@@ -127,13 +129,13 @@ impl Fleet {
         Ok(fleet)
     }
 
-    /// From here on nobody may be shown an older version than the newest that anybody was shown before.
+    /// Makes the highest version seen so far the minimum for all later pushes.
     pub(super) fn remember_versions(&mut self) {
         let services = self.crew.services.iter_mut();
         services.for_each(|service| service.floor = service.newest);
     }
 
-    /// So many that only subscribe come anew, each when it is due to: as if they had just been started.
+    /// Adds `count` subscribe-only clients, which connect like freshly started processes.
     pub(super) fn visit(&mut self, count: usize) {
         let members = &mut self.crew.members;
         let first = members.len();
@@ -141,7 +143,7 @@ impl Fleet {
         self.crew.lost.extend(first..first + count);
     }
 
-    /// Waits until so many have lost their connection.
+    /// Waits until `count` clients have lost their connection.
     pub(super) fn lose(&mut self, count: usize) -> io::Result<()> {
         let crew = &mut self.crew;
         let have_lost = |crew: &Crew| crew.lost.len() >= count;
@@ -152,8 +154,9 @@ impl Fleet {
         }
     }
 
-    /// Has everybody back who has no connection: each within this time, at one of these nodes after the other. `meanwhile` is called all the
-    /// time, and says whether it has done all it had to.
+    /// Reconnects all disconnected clients, spread over `within`, trying the nodes round-robin.
+    /// Calls `meanwhile` on every iteration, and returns once that reports it is done and all
+    /// clients have their lists.
     pub(super) fn return_to(
         &mut self,
         nodes: &[Address],
@@ -190,7 +193,8 @@ impl Fleet {
         }
     }
 
-    /// Has whoever loses its connection take another server at once, until something is done, of which is asked all the time.
+    /// Reconnects disconnected clients immediately to a server from `servers`, until `is_done`
+    /// returns true.
     pub(super) fn roam<S: Servers>(
         &mut self,
         servers: &mut S,
@@ -206,7 +210,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// Hears what came, waits so long if nothing did, and gives signs of life.
+    /// Handles input, waiting up to `wait` if there is none, and sends heartbeats when due.
     pub(super) fn live(&mut self, wait: Duration) -> io::Result<()> {
         interrupt::check()?;
         self.clients.poll(wait, &mut self.crew)?;
@@ -227,7 +231,7 @@ impl Fleet {
         Ok(())
     }
 
-    /// How often each client has lost its connection.
+    /// Returns the number of lost connections of each client.
     pub(super) fn moves(&self) -> Vec<usize> {
         self.crew
             .members
@@ -236,7 +240,7 @@ impl Fleet {
             .collect()
     }
 
-    /// The lists that clients were shown since all had theirs, and what happened meanwhile.
+    /// Plots the rate of received lists since setup, with `events` as markers.
     pub(super) fn draw(&self, title: &str, events: &[(Instant, String)], report: &mut Report) {
         let lists = self.crew.lists.rates("lists shown");
         let shorter = self.crew.shorter.rates("lists that lacked a publisher");
@@ -245,12 +249,12 @@ impl Fleet {
         report.plot(title, plot.with_events(events));
     }
 
-    /// What was wrong since this was asked last.
+    /// Returns the fault counters and resets them.
     pub(super) fn take_faults(&mut self) -> Faults {
         std::mem::take(&mut self.crew.faults)
     }
 
-    /// Whether anybody could connect.
+    /// Makes the connection attempts that are due. Returns whether any succeeded.
     fn connect_due(
         &mut self,
         now: Instant,
@@ -279,7 +283,7 @@ impl Fleet {
     }
 }
 
-/// Spread evenly, but in no sequence.
+/// Returns a client's reconnect delay: evenly distributed, in scrambled order.
 fn wait_of(member: usize, within: Duration) -> Duration {
     let share = member * 7_919 % 1_000;
     within * u32::try_from(share).expect("a share of a thousand") / 1_000
@@ -292,7 +296,7 @@ fn is_away(error: &io::Error) -> bool {
     )
 }
 
-/// What a client publishes; as long as what any other does.
+/// Returns a client's published value. All values have the same length.
 fn boxes(client: usize) -> Boxes {
     let text = format!("10.0.0.1:12200?client={client:08}");
     [text.as_str()].into_iter().collect()
@@ -319,7 +323,7 @@ impl Member {
 }
 
 impl Crew {
-    /// All that a client says when it has connected: the same each time.
+    /// Encodes the registrations that a client sends after every connect.
     fn words(&self, number: usize) -> Vec<u8> {
         let member = &self.members[number];
         let registration = |service: usize, register_id: &str| Registration {

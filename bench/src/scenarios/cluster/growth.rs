@@ -1,4 +1,5 @@
-//! A data node joins three others that are full and at work: how long it takes to get its share, and what clients notice.
+//! Adds a data node to three loaded nodes, and measures the rebalancing time and its effect on
+//! clients.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -15,22 +16,22 @@ use crate::harness::host::Seats;
 use crate::harness::wire::{self, Registration};
 use crate::report::{Report, quantile_ms, rounded};
 
-/// The table of it.
+/// The title of this step's table.
 pub(super) const TITLE: &str = "cluster: a fourth node joins under load";
-/// Publishers of a service.
+/// Publishers per service.
 const PUBLISHERS: usize = 100;
-/// Publishers of a connection.
+/// Publishers per connection.
 const EACH: usize = 1_000;
-/// Changes a second beside those whose way is timed.
+/// Background changes per second, in addition to the timed ones.
 const RATE: f64 = 2_000.0;
-/// Clients that see whether any list becomes shorter.
+/// Clients that check that no list shrinks.
 const WATCHERS: usize = 300;
-/// How often the nodes are asked whether all is where it shall be.
+/// The interval between checks whether rebalancing is done.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How long it may take.
+/// The time limit for rebalancing.
 const JOINED_MAX: Duration = Duration::from_secs(300);
 
-/// Starts three nodes with so many publishers, watches them for so long, and has a fourth join.
+/// Starts three nodes with `publishers`, measures a baseline for `quiet`, then adds a fourth node.
 pub(super) fn run(
     seats: Seats,
     publishers: usize,
@@ -101,15 +102,15 @@ pub(super) fn run(
     Ok(())
 }
 
-/// Publishers of many services, of which one after the other changes.
+/// Background load: publishers of many services that change one after another.
 struct Mass {
     clients: Clients,
     crowd: Crowd,
     services: Vec<String>,
-    /// Each connection has the next [`EACH`].
+    /// The total number of publishers, assigned to connections in consecutive blocks.
     publishers: usize,
     begun: Instant,
-    /// How often one has changed since.
+    /// The number of changes sent so far.
     changed: usize,
 }
 
@@ -142,12 +143,12 @@ impl Mass {
         Ok(mass)
     }
 
-    /// Changes are due from here on.
+    /// Starts the change schedule.
     fn begin(&mut self) {
         self.begun = Instant::now();
     }
 
-    /// Sends what is due, and hears what came.
+    /// Sends the changes that are due and handles responses.
     fn go_on(&mut self) -> io::Result<()> {
         let due = (self.begun.elapsed().as_secs_f64() * RATE) as usize;
         let mut frames = Vec::new();

@@ -1,4 +1,4 @@
-//! All meta nodes are killed: the others publish and push as before.
+//! Kills all meta nodes and checks that the other nodes keep publishing and pushing.
 
 use std::io;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use super::paths::Path;
 use crate::harness::host::Seats;
 use crate::report::{Report, quantile_ms, rounded};
 
-/// The table of this measurement.
+/// The title of this step's table.
 pub(super) const TITLE: &str = "cluster: no meta node lives";
 pub(super) const WITHOUT: &str = "no meta node";
 const ROLES: [&str; 6] = [
@@ -22,7 +22,8 @@ const ROLES: [&str; 6] = [
     "session,data",
 ];
 
-/// Starts nodes of separate roles, and changes services for so long without a meta node; before, a fifth of that with all of them.
+/// Starts nodes with separate roles and publishes changes for `length` without meta nodes, after a
+/// baseline of a fifth of that time.
 pub(super) fn run(seats: Seats, length: Duration, report: &mut Report) -> io::Result<()> {
     let mut nodes = Nodes::start(&ROLES, seats)?;
     let mut path = Path::open(&nodes, &[3, 4, 5], "Leaderless")?;

@@ -1,4 +1,5 @@
-//! One change in a short list and in a long one: what it costs the nodes that have no subscriber of it.
+//! Measures how list length affects the cost of one change on nodes without a subscriber of the
+//! list.
 
 use std::io;
 use std::time::Duration;
@@ -14,18 +15,19 @@ use crate::harness::crowd::Crowd;
 use crate::harness::wire::{self, Registration};
 use crate::report::{Report, rounded};
 
-/// The table of it.
+/// The title of this step's table.
 pub(super) const TITLE: &str = "cluster: one change in a list of so many publishers";
-/// Where publishers connect, who owns their service, and where its subscriber is.
+/// The node indexes of the publishers, the service's owner and the subscriber.
 const HERE: usize = 0;
 const OWNER: usize = 1;
 const ELSEWHERE: usize = 2;
-/// Of so many services one is surely owned by whom it should be.
+/// Enough services that the intended node owns at least one.
 const CANDIDATES: usize = 64;
-/// Registrations that are sent before anybody waits.
+/// Registrations sent before the responses are awaited.
 const BATCH: usize = 1_000;
 
-/// Changes one publisher after the other, so often, of lists of these lengths, the shortest first.
+/// Makes `changes` single-publisher changes to a list of each length. `lengths` must start with the
+/// shortest.
 pub(super) fn run(
     nodes: &Nodes,
     lengths: &[usize],
@@ -62,7 +64,7 @@ pub(super) fn run(
     Ok(())
 }
 
-/// What the nodes have worked that only publish, own and copy.
+/// Returns the CPU time of the nodes that only publish, own and replicate.
 fn cpu_time(nodes: &Nodes) -> Duration {
     let working = [HERE, OWNER].map(|number| nodes.up(number));
     let times = working.into_iter().flatten();
@@ -105,7 +107,7 @@ impl List {
         Ok(list)
     }
 
-    /// Says this of each of these publishers, and waits until all of it is answered.
+    /// Publishes `version` for each of these publishers and waits for all responses.
     fn change(&mut self, publishers: std::ops::Range<usize>, version: i64) -> io::Result<()> {
         let mut frames = Vec::new();
         for number in publishers.clone() {

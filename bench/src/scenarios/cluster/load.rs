@@ -1,4 +1,5 @@
-//! All that the nodes can take: what a registration costs them together, beside a node alone, and whether anybody loses its leader.
+//! Runs the cluster at full load: the cost per registration compared with a standalone node, and
+//! the number of Raft elections.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -14,19 +15,19 @@ use crate::harness::target::Target;
 use crate::report::{Report, median, rounded};
 use crate::scenarios::publish::{Generator, Round};
 
-/// The table of what registrations cost.
+/// The table title for the cost of registrations.
 pub(super) const TITLE: &str = "cluster: registrations, 32 outstanding";
 pub(super) const TOGETHER: &str = "three nodes";
 const ALONE: &str = "a node without --meta";
-/// The table of the long load.
+/// The table title for the sustained load.
 pub(super) const LONG_TITLE: &str = "cluster: full load";
 const OUTSTANDING: usize = 32;
-/// Published bytes of a registration.
+/// The size of each published value.
 const TEXT_BYTES: usize = 200;
-/// How long one node has the clients before the next has them.
+/// How long one node receives the load before it moves to the next.
 const TURN: Duration = Duration::from_secs(5);
 
-/// Lets the nodes together and one alone take turns.
+/// Measures the cluster and a standalone node in alternating rounds.
 pub(super) fn registrations(
     nodes: &Nodes,
     common: &Common,
@@ -77,14 +78,14 @@ pub(super) fn registrations(
     Ok(())
 }
 
-/// Keeps the nodes busy for so long, and counts the elections meanwhile.
+/// Keeps the nodes at full load for `length` and counts elections.
 pub(super) fn long(
     nodes: &Nodes,
     options: &Publish,
     length: Duration,
     report: &mut Report,
 ) -> io::Result<()> {
-    // None of those that were there before: their versions would be higher.
+    // Use new publishers, because those of the previous step have higher versions.
     let mut generators = generators(nodes, options, nodes.count())?;
     let (start, term) = (Instant::now(), nodes.term()?);
     let mut rounds = Vec::new();
@@ -106,7 +107,7 @@ pub(super) fn long(
     Ok(())
 }
 
-/// As many registrations as wait for their answers at once.
+/// Returns the options for pipelined registrations.
 pub(super) fn options(connections: usize, round_ms: u64) -> Publish {
     Publish {
         connections,
@@ -118,7 +119,8 @@ pub(super) fn options(connections: usize, round_ms: u64) -> Publish {
     }
 }
 
-/// One for each node, with publishers of its own, behind those of so many.
+/// Creates one generator per node, each with its own publishers. Skips the publishers of the first
+/// `behind` generators.
 fn generators(nodes: &Nodes, options: &Publish, behind: usize) -> io::Result<Vec<Generator>> {
     let connect = |(number, node)| {
         let first = (behind + number) * options.connections;
@@ -127,7 +129,7 @@ fn generators(nodes: &Nodes, options: &Publish, behind: usize) -> io::Result<Vec
     nodes.running().map(connect).collect()
 }
 
-/// One node has the clients; all of them work.
+/// Sends the load to one node and measures the CPU time of all nodes.
 fn turn(
     nodes: &Nodes,
     generators: &mut [Generator],
@@ -139,7 +141,7 @@ fn turn(
     generators[place].round(&targets, length)
 }
 
-/// What all nodes have written to others.
+/// Returns the total bytes sent on peer links.
 pub(super) fn sent_bytes(nodes: &Nodes) -> io::Result<u64> {
     let name = "rollcall_link_sent_bytes_total";
     nodes.running().map(|(_, node)| node.metric(name)).sum()

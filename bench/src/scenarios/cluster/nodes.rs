@@ -1,4 +1,4 @@
-//! Nodes of one cluster on this machine, each on an address of its own with the ports that a node has by default.
+//! A local test cluster. Each node has its own loopback address and the default ports.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,27 +17,27 @@ use crate::harness::kind::Kind;
 use crate::harness::target::{self, Starting, Target};
 use crate::harness::wire::GROUP;
 
-/// What a node does that does everything.
+/// The `--roles` value for a node with all roles.
 pub(super) const ALL_ROLES: &str = "session,data,meta";
-/// Where clients connect.
+/// The default Bolt port.
 const BOLT_PORT: u16 = 9600;
-/// Where they ask for the servers.
+/// The default port for session server discovery.
 const DISCOVERY_PORT: u16 = 9603;
-/// The last part of the first node's address: the low ones are those of clients.
+/// The last octet of the first node's address. Clients use the low ones.
 const FIRST: u8 = 200;
-/// How long nodes may take to have their slots.
+/// The time limit for slot assignment to finish.
 const SETTLE_MAX: Duration = Duration::from_secs(180);
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// The nodes; they end with this value.
+/// The nodes of a cluster. They are killed on drop.
 pub(super) struct Nodes {
-    /// Which build those are that are executed from here on.
+    /// The build used for nodes that start from here on.
     pub(super) kind: Kind,
     seats: Seats,
     nodes: Vec<Node>,
-    /// The addresses of those that take part in Raft, as each is told them.
+    /// The `--meta` value: the addresses of the Raft members.
     meta: String,
-    /// What they keep on disk.
+    /// The parent of the nodes' data directories.
     folder: TempDir,
 }
 
@@ -55,12 +55,12 @@ enum Life {
 }
 
 impl Nodes {
-    /// Starts one node for each of these roles, and waits until every slot is where it shall be.
+    /// Starts one node per entry of `roles` and waits until all slots are balanced.
     pub(super) fn start(roles: &[&str], seats: Seats) -> io::Result<Self> {
         Self::start_as(Kind::Rollcall, roles, seats)
     }
 
-    /// The same with nodes of this build.
+    /// Like [`Self::start`], with the given build.
     pub(super) fn start_as(kind: Kind, roles: &[&str], seats: Seats) -> io::Result<Self> {
         let folder = target::data_directory()?;
         let addresses: Vec<_> = (FIRST..).take(roles.len()).map(loopback).collect();
@@ -80,7 +80,7 @@ impl Nodes {
         Ok(nodes)
     }
 
-    /// Has one more join, and waits until it serves; gives its number.
+    /// Adds a node, waits until it is ready and returns its index.
     pub(super) fn add(&mut self, roles: &str) -> io::Result<usize> {
         let number = self.nodes.len();
         self.list(roles);
@@ -110,7 +110,7 @@ impl Nodes {
         });
     }
 
-    /// Starts an ended node on what it left behind, and does not wait for it.
+    /// Starts a stopped node on its existing data directory, without waiting.
     pub(super) fn execute(&mut self, number: usize) -> io::Result<()> {
         let node = &mut self.nodes[number];
         let address = SocketAddr::from((node.address, BOLT_PORT)).into();
@@ -119,7 +119,7 @@ impl Nodes {
         Ok(())
     }
 
-    /// Kills nodes at once, without a word.
+    /// Kills the given nodes at once with SIGKILL.
     pub(super) fn kill(&mut self, numbers: &[usize]) {
         let up = numbers.iter().filter_map(|&number| self.up(number));
         up.for_each(Target::kill);
@@ -128,14 +128,14 @@ impl Nodes {
         }
     }
 
-    /// Has a node hand over its clients and end.
+    /// Asks a node to hand over its clients and exit.
     pub(super) fn terminate(&self, number: usize) {
         if let Some(node) = self.up(number) {
             node.terminate();
         }
     }
 
-    /// Whether a node's process is gone.
+    /// Returns a predicate for whether a node's process has exited.
     pub(super) fn has_ended(number: usize) -> impl Fn(&Self) -> io::Result<bool> {
         move |nodes| {
             let resident = nodes.up(number).and_then(Target::resident_kib);
@@ -143,15 +143,15 @@ impl Nodes {
         }
     }
 
-    /// Whether all serve and every slot is where it shall be.
+    /// Whether all running nodes report balanced, fully replicated slots.
     pub(super) fn is_settled(&self) -> io::Result<bool> {
         Ok(self.unsettled()?.is_none())
     }
 
-    /// The session servers as a client is told of them that asks a node which serves.
+    /// Returns the session servers from the discovery endpoint of a running node.
     pub(super) fn servers(&self) -> io::Result<Vec<Address>> {
         let mut running = self.running();
-        // One that is about to end answers no more.
+        // A node that is shutting down does not respond.
         let told = running.find_map(|(number, _)| {
             let port = SocketAddr::from((self.nodes[number].address, DISCOVERY_PORT));
             target::get(port, "/api/servers/query").ok()
@@ -161,7 +161,7 @@ impl Nodes {
         Ok(addresses.map(|it: SocketAddr| it.into()).collect())
     }
 
-    /// Waits until all that were executed serve.
+    /// Waits until all started nodes are ready.
     pub(super) fn all_ready(&mut self) -> io::Result<()> {
         for node in &mut self.nodes {
             node.life = match std::mem::replace(&mut node.life, Life::Ended) {
@@ -172,7 +172,8 @@ impl Nodes {
         Ok(())
     }
 
-    /// Waits until all that were executed serve and every slot is where it shall be; says how long that took.
+    /// Waits until all started nodes are ready and all slots are balanced. Returns the time that
+    /// took.
     pub(super) fn settle(&mut self) -> io::Result<Duration> {
         let start = Instant::now();
         self.all_ready()?;
@@ -190,7 +191,7 @@ impl Nodes {
         Ok(start.elapsed())
     }
 
-    /// Waits until nobody publishes any more: what clients leave behind must not hold up those of the next step.
+    /// Waits until no publishers are left, so that they do not affect the next step.
     pub(super) fn empty(&self) -> io::Result<()> {
         let start = Instant::now();
         while start.elapsed() < SETTLE_MAX {
@@ -205,7 +206,7 @@ impl Nodes {
         Err(io::Error::other("publishers outlive their clients"))
     }
 
-    /// One that does not know yet that nothing is left to move.
+    /// Returns a node that does not yet report rebalancing as finished.
     fn unsettled(&self) -> io::Result<Option<&Target>> {
         let count = self.running().count();
         for (_, node) in self.running() {
@@ -220,7 +221,7 @@ impl Nodes {
         Ok(None)
     }
 
-    /// Whether a node has got slots.
+    /// Whether a node owns any slots.
     pub(super) fn owns_some(&self, number: usize) -> io::Result<bool> {
         let node = self.up(number).map(|node| json(node, "/api/cluster"));
         let told = node.transpose()?.unwrap_or_default();
@@ -229,17 +230,17 @@ impl Nodes {
         Ok(it.is_some_and(|node| node["slots"]["owned"].as_u64() > Some(0)))
     }
 
-    /// How many there are, also those that have ended.
+    /// The number of nodes, including stopped ones.
     pub(super) fn count(&self) -> usize {
         self.nodes.len()
     }
 
-    /// Those that serve, with their numbers.
+    /// Returns the running nodes with their indexes.
     pub(super) fn running(&self) -> impl Iterator<Item = (usize, &Target)> {
         (0..self.count()).filter_map(|number| Some((number, self.up(number)?)))
     }
 
-    /// One that serves.
+    /// Returns a node if it is running.
     pub(super) fn up(&self, number: usize) -> Option<&Target> {
         match &self.nodes[number].life {
             Life::Up(target) => Some(target),
@@ -247,19 +248,19 @@ impl Nodes {
         }
     }
 
-    /// Where clients of a node connect, also while it is away.
+    /// Returns a node's Bolt address, even if it is stopped.
     pub(super) fn address(&self, number: usize) -> Address {
         SocketAddr::from((self.nodes[number].address, BOLT_PORT)).into()
     }
 
-    /// The same of all nodes.
+    /// Returns the Bolt addresses of all nodes.
     pub(super) fn addresses(&self) -> Vec<Address> {
         (0..self.count())
             .map(|number| self.address(number))
             .collect()
     }
 
-    /// The node that leads the others of the list.
+    /// Returns the index of the Raft leader.
     pub(super) fn leader(&self) -> io::Result<usize> {
         let mut running = self.running();
         let leads = |(_, node): &(usize, &Target)| leads(node);
@@ -267,7 +268,7 @@ impl Nodes {
         leader.ok_or_else(|| io::Error::other("no node leads"))
     }
 
-    /// The highest term of Raft that a node knows: each election begins a new one.
+    /// Returns the highest Raft term of any node. Each election starts a new term.
     pub(super) fn term(&self) -> io::Result<u64> {
         let mut running = self.running();
         running.try_fold(0, |highest, (_, node)| {
@@ -275,7 +276,7 @@ impl Nodes {
         })
     }
 
-    /// Which node owns each of these services.
+    /// Returns the index of the node that owns each service.
     pub(super) fn owners(&self, data_ids: &[String]) -> io::Result<BTreeMap<String, usize>> {
         let (_, node) = self
             .running()
@@ -294,7 +295,7 @@ impl Nodes {
     }
 }
 
-/// Whether a node says that it leads.
+/// Whether a node reports that it is the Raft leader.
 pub(super) fn leads(node: &Target) -> bool {
     node.metric("rollcall_raft_leads")
         .is_ok_and(|leads| leads == 1)

@@ -1,4 +1,5 @@
-//! One change after the other, published at one node: when it is answered, and when subscribers of each node are shown it.
+//! Publishes one change at a time at one node, and measures the latency of the response and of the
+//! push on each node.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -11,20 +12,20 @@ use super::scene::Scene;
 use crate::harness::timeline::{Timeline, nanos, times};
 use crate::report::{Plot, Report, quantile_ms};
 
-/// The table of this measurement.
+/// The title of this step's table.
 pub(super) const TITLE: &str = "cluster: one change at a time, published at one node";
-/// Whose slots the changed services are in.
+/// Labels for the node that owns the changed service.
 pub(super) const HERE: &str = "the publisher's node";
 pub(super) const ELSEWHERE: &str = "another node";
-/// What is waited for.
+/// Labels for the timed events.
 pub(super) const ANSWERED: &str = "answered";
 pub(super) const SHOWN_HERE: &str = "shown at the publisher's node";
 pub(super) const SHOWN_BY_OWNER: &str = "shown at the owner";
 pub(super) const SHOWN_ELSEWHERE: &str = "shown at a third node";
-/// Enough that every node owns some.
+/// Enough services that every node owns some.
 const SERVICES: usize = 48;
 
-/// Measures so many changes of services that all nodes own.
+/// Measures the given number of changes, spread over services of all nodes.
 pub(super) fn run(nodes: &Nodes, changes: usize, report: &mut Report) -> io::Result<()> {
     let mut path = Path::open(nodes, &[0, 1, 2], "Path")?;
     path.follow(|done, _| Ok(done == changes))?;
@@ -33,13 +34,13 @@ pub(super) fn run(nodes: &Nodes, changes: usize, report: &mut Report) -> io::Res
     Ok(())
 }
 
-/// Changes published at the first of some nodes, and the times they took.
+/// Publishes changes at the first of several nodes and records their latencies.
 pub(super) struct Path {
     scene: Scene,
-    /// Each service with the place of its owner among the nodes.
+    /// Each service with the index of its owner among those nodes.
     services: Vec<(String, usize)>,
     times: Vec<Times>,
-    /// When each change was shown to all, and how long that took.
+    /// When each change reached all subscribers, and its latency.
     timeline: Timeline,
 }
 
@@ -50,7 +51,7 @@ struct Times {
 }
 
 impl Path {
-    /// With a subscriber at each of these nodes.
+    /// Sets up a subscriber at each of the given nodes.
     pub(super) fn open(nodes: &Nodes, at: &[usize], name: &str) -> io::Result<Self> {
         let data_ids = data_ids(name, SERVICES);
         let addresses: Vec<_> = at.iter().map(|&number| nodes.address(number)).collect();
@@ -72,7 +73,8 @@ impl Path {
         })
     }
 
-    /// Changes one service after the other until `is_over` says so of the number of changes and the time that went by.
+    /// Changes one service after another until `is_over` returns true for the number of changes and
+    /// the elapsed time.
     pub(super) fn follow(
         &mut self,
         mut is_over: impl FnMut(usize, Duration) -> io::Result<bool>,
@@ -85,7 +87,7 @@ impl Path {
             let (data_id, owner) = self.services[done % self.services.len()].clone();
             let from = Instant::now();
             self.scene.change(|changed| changed == data_id)?;
-            self.scene.watch()?;
+            self.scene.await_delivery()?;
             self.timeline.record(Instant::now(), nanos(from.elapsed()));
             let whose = if owner == 0 { HERE } else { ELSEWHERE };
             self.take(whose, ANSWERED, from, self.scene.answered(&data_id));
@@ -121,7 +123,7 @@ impl Path {
         self.times[place].times.saturating_record(nanos(took));
     }
 
-    /// How long changes took, and what happened meanwhile.
+    /// Plots latency over time, with `events` as markers.
     pub(super) fn draw_over_time(
         &self,
         title: &str,
@@ -133,7 +135,7 @@ impl Path {
         report.plot(title, plot.with_events(events));
     }
 
-    /// The times of all that subscribers were shown; none from here on.
+    /// Returns the latencies of all pushes and clears the recorded latencies.
     pub(super) fn take_shown(&mut self) -> Histogram<u64> {
         let mut all = times();
         for taken in self.times.drain(..).filter(|it| it.event != ANSWERED) {
@@ -167,7 +169,7 @@ impl Path {
     }
 }
 
-/// Names of so many services.
+/// Generates `count` service names.
 pub(super) fn data_ids(name: &str, count: usize) -> Vec<String> {
     let data_id = |number| format!("com.example.{name}{number}:1.0@DEFAULT");
     (0..count).map(data_id).collect()

@@ -1,4 +1,4 @@
-//! Nodes that have nothing to do, and what a copy of a publisher takes.
+//! Measures the CPU usage of idle nodes and the memory of a replicated publisher.
 
 use std::io;
 use std::thread;
@@ -14,20 +14,20 @@ use crate::harness::crowd::Crowd;
 use crate::harness::wire::{self, Registration};
 use crate::report::{Report, rounded};
 
-/// The table of idle nodes.
+/// The table title for idle nodes.
 pub(super) const IDLE_TITLE: &str = "cluster: nodes that have nothing to do";
-/// The table of what publishers take.
+/// The table title for publisher memory.
 pub(super) const MEMORY_TITLE: &str = "cluster: memory of publishers, all owned by one node";
-/// What the node that is neither the clients' nor the owner is.
+/// The label of the node that has only replicas: no clients and no owned services.
 pub(super) const COPY: &str = "has copies only";
-/// Services of which one node owns some.
+/// The number of services, of which one node owns a part.
 const SERVICES: usize = 300;
-/// What a publisher publishes.
+/// The published value.
 const TEXT: &str = "10.0.0.1:12200";
-/// Registrations that are sent before anybody waits.
+/// Registrations sent before the responses are awaited.
 const BATCH: usize = 1_000;
 
-/// Leaves the nodes alone for so long.
+/// Measures CPU usage while the nodes are idle for the given time.
 pub(super) fn idle(nodes: &Nodes, rest: Duration, report: &mut Report) -> io::Result<()> {
     let leader = nodes.leader()?;
     let cpu_time = |nodes: &Nodes| -> Vec<_> {
@@ -52,7 +52,8 @@ pub(super) fn idle(nodes: &Nodes, rest: Duration, report: &mut Report) -> io::Re
     Ok(())
 }
 
-/// Publishes so many at the first node, all of services that the second owns.
+/// Registers `publishers` at the first node, for services owned by the second, and measures each
+/// node's memory.
 pub(super) fn memory(
     nodes: &Nodes,
     publishers: usize,

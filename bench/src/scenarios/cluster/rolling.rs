@@ -1,4 +1,5 @@
-//! Nodes are restarted one after the other, as for an upgrade, under clients that find their servers as the published ones do.
+//! Rolling restarts and upgrades, with clients that discover servers like the released SOFARegistry
+//! clients.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io;
@@ -14,21 +15,21 @@ use crate::harness::kind::Kind;
 use crate::harness::target::{self};
 use crate::report::{Report, ms, rounded};
 
-/// The table of it.
+/// The table title for the rolling restart.
 pub(super) const TITLE: &str = "cluster: nodes are restarted one after the other";
-/// The table of nodes that give way to those of another build.
+/// The table title for the rolling upgrade.
 pub(super) const UPGRADE_TITLE: &str = "cluster: nodes are upgraded one after the other, and back";
-/// A client asks for the servers every half a minute; each second others do. With few that ask, chance would spread their clients less evenly than
-/// so many clients that each ask for themselves.
+/// The number of cached server lists. Each is refreshed every 30 s, a few every second. With fewer
+/// lists, chance would spread clients less evenly than real clients, which each have their own.
 const LISTS: usize = 30 * ASK_TOGETHER;
 const ASK_TOGETHER: usize = 20;
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// How often the nodes are looked at.
+/// The interval between checks of the nodes.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// How far from the others a node's clients may be in number.
+/// The largest relative deviation of a node's client count from the average that counts as even.
 const EVEN: f64 = 0.1;
 
-/// Restarts each node in order, and waits at most so long until the clients are spread evenly again.
+/// Gracefully restarts each node, then waits up to `even_within` for the clients to spread evenly.
 pub(super) fn run(
     nodes: &mut Nodes,
     clients: usize,
@@ -65,9 +66,10 @@ pub(super) fn run(
     Ok(())
 }
 
-/// Has nodes of the other build, `ROLLCALL_OTHER`, give way to those of this one, one after the other and under clients; and back.
+/// Upgrades a cluster node by node from the `ROLLCALL_OTHER` build to this one and back, with
+/// clients connected.
 pub(super) fn upgrade(seats: Seats, clients: usize, report: &mut Report) -> io::Result<()> {
-    // Clients that nobody cares for meanwhile would count as gone.
+    // Build first: clients would time out during a build.
     target::binary()?;
     let mut nodes = Nodes::start_as(Kind::Other, &[ALL_ROLES; 3], seats)?;
     let (mut fleet, mut known) = gather(&nodes, clients)?;
@@ -95,13 +97,14 @@ pub(super) fn upgrade(seats: Seats, clients: usize, report: &mut Report) -> io::
     Ok(())
 }
 
-/// So many clients, who know all nodes.
+/// Connects the clients, which initially know all nodes.
 fn gather(nodes: &Nodes, clients: usize) -> io::Result<(Fleet, Known)> {
     let all = nodes.addresses();
     Ok((Fleet::gather(clients, &all)?, Known::new(all)))
 }
 
-/// Has clients live on for so long: one that is asked to move takes another node.
+/// Keeps the clients running for `time`. A client that is asked to move reconnects to a node from
+/// its list.
 pub(super) fn live_on(nodes: &Nodes, fleet: &mut Fleet, time: Duration) -> io::Result<()> {
     let end = Instant::now() + time;
     let mut known = Known::new(nodes.addresses());
@@ -110,7 +113,8 @@ pub(super) fn live_on(nodes: &Nodes, fleet: &mut Fleet, time: Duration) -> io::R
     })
 }
 
-/// Ends a node in order and starts it on what it left behind, as the build that is meant now; waits until every slot is where it shall be.
+/// Gracefully stops a node, restarts it with the currently selected build, and waits until all
+/// slots are balanced.
 fn restart(
     nodes: &mut Nodes,
     number: usize,
@@ -128,7 +132,7 @@ fn restart(
     fleet.roam(known, |known| known.look(nodes, Nodes::is_settled))
 }
 
-/// By how much the clients of the node differ that is farthest from the average.
+/// Returns the largest relative deviation of a node's client count from the average.
 fn spread(nodes: &Nodes) -> io::Result<f64> {
     let counts = nodes.running();
     let counts = counts.map(|(_, node)| node.metric("rollcall_connections"));
@@ -138,11 +142,11 @@ fn spread(nodes: &Nodes) -> io::Result<f64> {
     Ok(apart.fold(0.0, f64::max) / average.max(1.0))
 }
 
-/// The servers that clients know, each group of them since another second.
+/// The server lists cached by groups of clients, refreshed at different times.
 struct Known {
     lists: Vec<Vec<Address>>,
     next: usize,
-    /// With fixed keys, so that every run makes the same choices.
+    /// Has fixed keys, so that every run makes the same choices.
     chance: BuildHasherDefault<DefaultHasher>,
     choices: u64,
     asked_at: Instant,
@@ -161,7 +165,8 @@ impl Known {
         }
     }
 
-    /// Whether something is so, looked at now and then; and the next clients ask for the servers.
+    /// Evaluates a condition at most once per poll interval, and refreshes the server lists that
+    /// are due.
     fn look(
         &mut self,
         nodes: &Nodes,
@@ -176,7 +181,7 @@ impl Known {
             for _ in 0..ASK_TOGETHER {
                 self.next = (self.next + 1) % LISTS;
                 let told = nodes.servers()?;
-                // An empty list is no news for a client.
+                // Clients ignore an empty list.
                 if !told.is_empty() {
                     self.lists[self.next] = told;
                 }

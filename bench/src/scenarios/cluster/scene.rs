@@ -1,4 +1,5 @@
-//! A publisher of a few services at one node, and a subscriber of all of them at each of some: when everybody was shown a change.
+//! One publisher of several services, and subscribers of all of them on several nodes. Records when
+//! each subscriber receives a change.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,44 +14,44 @@ use crate::harness::clients::{Address, Clients, Hears};
 use crate::harness::crowd::is_taken;
 use crate::harness::wire::{self, Registration};
 
-/// How long a change may take, whatever has just been killed.
+/// The time limit for a change, even right after a node was killed.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// The connection that publishes; those of subscribers follow.
+/// The index of the publisher's connection. Subscribers follow.
 const PUBLISHER: usize = 0;
 const TEXT_BYTES: usize = 200;
 
-/// Everybody, and what they hear.
+/// The publisher and the subscribers.
 pub(super) struct Scene {
     clients: Clients,
     watch: Watch,
-    /// Counts what was changed.
+    /// The number of changes so far.
     version: i64,
 }
 
-/// What is heard.
+/// What the clients have received.
 struct Watch {
-    /// The number of each service.
+    /// The index of each service.
     services: BTreeMap<String, usize>,
-    /// What is published from the last change on.
+    /// The value of the latest change.
     text: String,
-    /// When the last change of each service was answered.
+    /// When the latest change of each service was acknowledged.
     answered: Vec<Option<Instant>>,
-    /// What each subscriber was shown of each service.
+    /// What each subscriber has received for each service.
     subscribers: Vec<Vec<Shown>>,
     acknowledgement: Vec<u8>,
-    /// What no server may do, in words.
+    /// Descriptions of server misbehavior.
     faults: Vec<String>,
 }
 
 #[derive(Clone, Copy, Default)]
 struct Shown {
     version: i64,
-    /// When it was the last change.
+    /// When the latest change arrived, if it has.
     changed: Option<Instant>,
 }
 
 impl Scene {
-    /// Publishes these services at the first address, then subscribes to them at each of the others.
+    /// Publishes the services at `publisher`, then subscribes to them at each of `subscribers`.
     pub(super) fn open(
         services: Vec<String>,
         publisher: Address,
@@ -87,7 +88,7 @@ impl Scene {
         Ok(scene)
     }
 
-    /// Publishes another text for the services of these data ids, and does not wait.
+    /// Publishes a new value for the services selected by `of`, without waiting.
     pub(super) fn change(&mut self, of: impl Fn(&str) -> bool) -> io::Result<()> {
         self.version += 1;
         let watch = &mut self.watch;
@@ -104,8 +105,8 @@ impl Scene {
         self.clients.send(PUBLISHER, &frames)
     }
 
-    /// Waits until the last change is answered and everybody was shown it.
-    pub(super) fn watch(&mut self) -> io::Result<()> {
+    /// Waits until the latest change is acknowledged and has reached all subscribers.
+    pub(super) fn await_delivery(&mut self) -> io::Result<()> {
         self.wait(|watch| watch.is_answered() && watch.is_shown())
     }
 
@@ -127,12 +128,12 @@ impl Scene {
         )))
     }
 
-    /// When the last change of a service was answered.
+    /// Returns when the latest change of a service was acknowledged.
     pub(super) fn answered(&self, data_id: &str) -> Option<Instant> {
         self.watch.answered[self.watch.services[data_id]]
     }
 
-    /// When each subscriber was shown it.
+    /// Returns when each subscriber received the latest change of a service.
     pub(super) fn shown(&self, data_id: &str) -> Vec<Option<Instant>> {
         let service = self.watch.services[data_id];
         let subscribers = self.watch.subscribers.iter();
@@ -175,7 +176,7 @@ impl Watch {
             .flat_map(|(_, boxes)| boxes.texts())
             .flatten();
         match texts.next() {
-            // Published in another data center only.
+            // The service is published only in another data center.
             None if version == DatumVersion::NOTHING_KNOWN.wire() => {}
             None => self
                 .faults

@@ -1,4 +1,5 @@
-//! The owner of a third of the slots is killed: how soon others show a change of what it owned, and who leads if it did.
+//! Kills the owner of a third of the slots. Measures the time until its services are pushed again
+//! and, if it was the Raft leader, the election time.
 
 use std::io;
 use std::thread;
@@ -12,16 +13,16 @@ use super::scene::Scene;
 use crate::harness::target::Target;
 use crate::report::{Report, median, ms};
 
-/// The table of this measurement.
+/// The title of this step's table.
 pub(super) const TITLE: &str = "cluster: the owner of a third of the slots is killed";
-/// Enough that every node owns some.
+/// Enough services that every node owns some.
 const SERVICES: usize = 96;
-/// How often the nodes that are left are asked who leads.
+/// The interval between leader checks on the surviving nodes.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
-/// How long they may take to agree.
+/// The time limit for the election.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Kills one that leads, or one that does not, and has it back.
+/// Kills the Raft leader or a follower, measures the failover and restarts the node.
 pub(super) fn run(
     nodes: &mut Nodes,
     round: usize,
@@ -42,7 +43,7 @@ pub(super) fn run(
     let left = others.map(|number| nodes.up(number).expect("it was not killed"));
     let (shown, elected) = thread::scope(|scope| {
         let elected = scope.spawn(|| leads.then(|| elected(&left)).transpose());
-        let shown = scene.change(is_owned).and_then(|()| scene.watch());
+        let shown = scene.change(is_owned).and_then(|()| scene.await_delivery());
         (shown, elected.join().expect("it only asks"))
     });
     shown?;
@@ -70,7 +71,7 @@ pub(super) fn run(
     Ok(())
 }
 
-/// When one of these leads.
+/// Waits until one of the nodes is the leader and returns that time.
 fn elected(left: &[&Target]) -> io::Result<Instant> {
     let end = Instant::now() + PATIENCE;
     while Instant::now() < end {

@@ -1,4 +1,4 @@
-//! Servers of others that failed under a load, and the larger loads that they are spared.
+//! Tracks third-party servers that failed under a load, so that they skip larger loads.
 
 use serde_json::json;
 
@@ -9,11 +9,11 @@ use crate::harness::kind::Kind;
 use crate::harness::options::Common;
 use crate::report::Report;
 
-/// All of a run.
+/// All failures of a run.
 #[derive(Debug, Default)]
 pub(super) struct Failures(Vec<Failure>);
 
-/// A server that failed, and under which load first.
+/// A server's failure and the load that caused it.
 #[derive(Debug)]
 pub(super) struct Failure {
     kind: Kind,
@@ -22,7 +22,8 @@ pub(super) struct Failure {
 }
 
 impl Failures {
-    /// What becomes of a server that fails under this load: one of others is noted and the run goes on without it; another ends the run.
+    /// Returns the failure handler for a load. It records the failure of a third-party server and
+    /// continues. Any other failure ends the run.
     pub(super) fn at(&mut self, load: Load) -> Box<OnFailure<'_>> {
         Box::new(move |kind, error| {
             interrupt::check()?;
@@ -36,13 +37,13 @@ impl Failures {
         })
     }
 
-    /// How a server failed under this load or a smaller one, if it did.
+    /// Returns a server's failure under this load or a smaller one, if any.
     pub(super) fn of(&self, kind: Kind, load: Load) -> Option<&Failure> {
         let is_it = |failure: &&Failure| failure.kind == kind && failure.load.is_within(load);
         self.0.iter().find(is_it)
     }
 
-    /// The servers that did not fail under this load or a smaller one.
+    /// Returns the options without the servers that failed under this load or a smaller one.
     pub(super) fn able(&self, common: &Common, load: Load) -> Common {
         let others = common.vs.iter().copied();
         Common {
@@ -53,7 +54,7 @@ impl Failures {
         }
     }
 
-    /// Names those of these servers that have no figures under this load.
+    /// Reports the servers that have no results for this load.
     pub(super) fn tell(&self, common: &Common, load: Load, report: &mut Report) {
         for failure in common.vs.iter().filter_map(|&kind| self.of(kind, load)) {
             let why = if load.is_within(failure.load) {

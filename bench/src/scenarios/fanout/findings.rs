@@ -1,4 +1,4 @@
-//! What is told of the servers that took turns.
+//! Tables and plots of the fan-out results.
 
 use std::time::Instant;
 
@@ -10,7 +10,7 @@ use crate::harness::meter;
 use crate::harness::timeline::times;
 use crate::report::{Moments, Plot, Report, median, ms, rounded, shown};
 
-/// The table.
+/// Adds one table row per server.
 pub(super) fn tell(stages: &[Stage], load: Load, report: &mut Report) {
     let first = &stages[0];
     for stage in stages {
@@ -71,7 +71,7 @@ pub(super) fn tell(stages: &[Stage], load: Load, report: &mut Report) {
     }
 }
 
-/// The figure to see first, and the plots.
+/// Adds the headline and the plots.
 pub(super) fn draw(stages: &[Stage], load: Load, report: &mut Report) {
     let figure = |stage: &Stage| format!("{} ms", shown(stage.p50_ms()));
     let others = stages.iter().skip(1);
@@ -124,7 +124,7 @@ impl Stage {
         each.map(median)
     }
 
-    /// How long every delivery took.
+    /// The latency of every delivery in all rounds.
     pub(crate) fn deliveries(&self) -> Histogram<u64> {
         let mut all = times();
         for round in &self.rounds {
@@ -133,7 +133,7 @@ impl Stage {
         all
     }
 
-    /// How long each change took, and when it was.
+    /// The latency of each change over time.
     pub(crate) fn moments(&self) -> Moments {
         let line = |round: &Round| -> Vec<(Instant, f64)> {
             let changes = round.changes.iter();

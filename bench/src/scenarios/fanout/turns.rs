@@ -1,4 +1,4 @@
-//! Servers that take turns under the same load, and what becomes of one that fails.
+//! Runs servers in alternating rounds under the same load, and handles their failures.
 
 use std::io;
 use std::time::Instant;
@@ -10,22 +10,24 @@ use crate::harness::options::Common;
 use crate::harness::progress::Progress;
 use crate::harness::target::Target;
 
-/// Lets servers take turns.
+/// Sets up the servers and measures them in alternating rounds.
 pub(crate) fn turns(targets: Vec<Target>, load: Load, rounds: usize) -> io::Result<Vec<Stage>> {
     let mut stages = set_up(targets, load, &mut |_, error| Err(error))?;
     alternate(&mut stages, load, rounds)?;
     Ok(stages)
 }
 
-/// Lets servers whose subscribers are there take turns.
+/// Measures servers that are already set up in alternating rounds.
 pub(crate) fn alternate(stages: &mut Vec<Stage>, load: Load, rounds: usize) -> io::Result<()> {
     take(stages, load, rounds, &mut |_, error| Err(error))
 }
 
-/// What becomes of a server that failed: an error ends the run; otherwise the others go on without it.
+/// Handles a server's failure. An error ends the run; otherwise the run continues without that
+/// server.
 pub(super) type OnFailure<'a> = dyn FnMut(Kind, io::Error) -> io::Result<()> + 'a;
 
-/// Starts all servers before the first client comes: some take long, and nobody is to be kept waiting.
+/// Starts all servers before any client connects, because a slow startup would leave connected
+/// clients unattended.
 pub(super) fn targets(
     common: &Common,
     seats: Seats,
@@ -41,7 +43,7 @@ pub(super) fn targets(
     Ok(targets)
 }
 
-/// Lets the subscribers come to each.
+/// Connects the subscribers to each server.
 pub(super) fn set_up(
     targets: Vec<Target>,
     load: Load,
@@ -64,7 +66,8 @@ pub(super) fn set_up(
     Ok(stages)
 }
 
-/// Lets servers whose subscribers are there take turns, and goes on without those that fail; without the first there is nothing to compare.
+/// Runs alternating rounds and drops servers that fail. A failure of the first server ends the run,
+/// because it is the reference.
 pub(super) fn take(
     stages: &mut Vec<Stage>,
     load: Load,
@@ -95,7 +98,7 @@ pub(super) fn take(
 }
 
 impl Stage {
-    /// An error if this server of others took so long that it has no further turn.
+    /// Fails if a third-party server has exceeded its time budget and has rounds left.
     fn is_in_time(&self, rounds: usize) -> io::Result<()> {
         let done = self.rounds.len();
         if !self.target.kind.is_peer() || done == rounds || self.spent <= TURNS_MAX {
@@ -108,20 +111,20 @@ impl Stage {
     }
 }
 
-/// The servers before and behind the one that has its turn.
+/// The servers before and after the one being measured.
 pub(super) struct Others<'a>(&'a mut [Stage], &'a mut [Stage]);
 
 impl Others<'_> {
-    /// Whether it is time to let clients of theirs say something.
+    /// Whether any of them is due for a keepalive ping.
     pub(super) fn are_silent(&self) -> bool {
         self.0.iter().chain(&*self.1).any(Stage::is_silent)
     }
 
-    /// Lets them, where it is time.
+    /// Pings those that are due.
     pub(super) fn ping(&mut self) {
         let stages = self.0.iter_mut().chain(&mut *self.1);
         let silent = stages.filter(|stage| stage.is_silent());
-        // What is wrong with them shows in their own turns.
+        // Errors surface in the server's own round.
         silent.for_each(|stage| drop(stage.ping_all()));
     }
 }

@@ -1,4 +1,4 @@
-//! Programs on tokio that follow one service, each by a client of its own.
+//! Subscribers of one service that use `rollcall-client` on tokio, each with its own client.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -19,27 +19,28 @@ use crate::report::{Report, median, ms, rounded};
 use crate::scenarios::fanout::{Load, Round};
 
 const SERVICE: &str = "com.example.Fanout";
-/// Nobody waits longer for a change.
+/// The time limit for a change.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Within so many turns of their runtime, and one for each of them, clients have acknowledged.
+/// Runtime yields, plus one per subscriber, after which all clients have sent their
+/// acknowledgement.
 const TURNS_TO_SETTLE: usize = 500;
 
-/// A publisher, and its followers in one thread.
+/// A publisher and its subscribers, on one thread.
 pub(super) struct Programs {
     target: Target,
     runtime: Runtime,
     publisher: Publisher,
     subscribers: Vec<Subscriber>,
-    /// Asks whether the server is done with what came before.
+    /// A connection for pings, which show that the server has processed earlier input.
     pings: TcpStream,
     changes: u64,
-    /// How long half of the changes of a round took, and what was used.
+    /// The median latency in milliseconds and the CPU usage of each round.
     rounds: Vec<(f64, Window)>,
 }
 
 impl Programs {
-    /// Lets them come, each with a connection of its own.
+    /// Connects the clients, each with its own connection.
     pub(super) fn come(target: Target, count: usize) -> io::Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let server = target.address.socket.to_string();
@@ -68,9 +69,9 @@ impl Programs {
         })
     }
 
-    /// Measures as many changes as a round of others has.
+    /// Measures one round with as many changes as the raw clients get.
     pub(super) fn round(&mut self, load: &Load) -> io::Result<()> {
-        // Warm caches and an awake CPU, as after the first of many changes.
+        // Warm up the caches and wake the CPU.
         self.change(load.payload)?;
         let meter = Meter::start(&self.target);
         let changes = (0..load.length.changes()).map(|_| self.change(load.payload));
@@ -105,7 +106,7 @@ impl Programs {
     }
 
     fn settle(&mut self) -> io::Result<()> {
-        // Clients acknowledge once all are told.
+        // Clients send their acknowledgements after all subscribers are notified.
         self.runtime.block_on(async {
             for _ in 0..TURNS_TO_SETTLE + self.subscribers.len() {
                 yield_now().await;
@@ -125,7 +126,8 @@ impl Programs {
         Ok(())
     }
 
-    /// Tells both, and how they compare. Where the programs set the pace, that is the result and no doubt.
+    /// Reports both kinds of client and their ratio. The clients are what is measured here, so a
+    /// client bottleneck is not a doubt.
     pub(super) fn tell(&self, raw: &[&Round], title: &str, report: &mut Report) {
         let pairs = self.rounds.iter().zip(raw);
         let ratios = pairs.map(|((p50_ms, _), raw)| p50_ms / raw.p50_ms());

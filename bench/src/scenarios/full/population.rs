@@ -1,4 +1,5 @@
-//! All who are registered at a full server. The instances of one application publish the same services, and follow the same.
+//! The clients that fill the server. All instances of an application publish and subscribe to the
+//! same services.
 
 use std::io;
 use std::ops::Range;
@@ -13,38 +14,39 @@ use crate::harness::progress::Progress;
 use crate::harness::target::Target;
 use crate::harness::wire::{self, Registration};
 
-/// The whole of it.
+/// The full size.
 const SERVICES: usize = 200_000;
 pub(super) const CONNECTIONS: usize = 2_000_000;
-/// Of each service.
+/// Publishers and subscribers per service.
 const PUBLISHERS: usize = 50;
 const SUBSCRIBERS: usize = 200;
-/// Published bytes of each publisher.
+/// The size of each published value.
 const TEXT_BYTES: usize = 100;
-/// Sockets that stand for those connections: one address has ports for not many more.
+/// The maximum number of real sockets. One address does not have ports for many more.
 const SOCKETS_MAX: usize = 16_000;
-/// Descriptors for those who are served meanwhile.
+/// File descriptors reserved for the clients that measure the loaded server.
 const SPARE_DESCRIPTORS: usize = 2_500;
-/// What a socket registers before it waits for the answers.
+/// Registrations that a socket sends before it waits for the responses.
 const AT_ONCE: usize = 20;
-/// One of so many sockets and services comes before the others: what a server takes once is none of theirs.
+/// One in this many sockets and services is registered first, so that one-time allocations are not
+/// attributed to the others.
 const BY_FIRST: usize = 5;
 const PING_EVERY: Duration = Duration::from_secs(30);
 
-/// Who comes.
+/// A step of filling the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     /// The first sockets, and a publisher for each of the first services.
     First,
     Connection,
-    /// A publisher for each other service.
+    /// One publisher for each remaining service.
     Service,
     Publisher,
     Subscription,
 }
 
 impl Step {
-    /// In the order in which they come.
+    /// All steps in order.
     pub(super) const ALL: [Self; 5] = [
         Self::First,
         Self::Connection,
@@ -63,7 +65,7 @@ impl Step {
         }
     }
 
-    /// What each publishes.
+    /// The size of the published value per item.
     pub(super) fn text_bytes(self) -> usize {
         match self {
             Self::First | Self::Service | Self::Publisher => TEXT_BYTES,
@@ -74,7 +76,7 @@ impl Step {
 
 /// The clients.
 pub(super) struct Population {
-    /// Of the whole.
+    /// The divisor of the full size.
     pub(super) part: usize,
     pub(super) sockets: usize,
     services: usize,
@@ -85,13 +87,13 @@ pub(super) struct Population {
 }
 
 impl Population {
-    /// This part of the whole, of whom nobody has come yet.
+    /// Creates `1/part` of the full population, not yet connected.
     pub(super) fn new(part: usize) -> io::Result<Self> {
         let descriptors = usize::try_from(host::raise_descriptors()).unwrap_or(usize::MAX);
         let most = descriptors
             .saturating_sub(SPARE_DESCRIPTORS)
             .min(SOCKETS_MAX);
-        // Whole applications, also among the first.
+        // Round to whole applications, in the first step too.
         let lot = BY_FIRST * SUBSCRIBERS;
         Ok(Self {
             part,
@@ -108,7 +110,7 @@ impl Population {
         self.services * PUBLISHERS
     }
 
-    /// Has those of a step come, and tells how many they are. `look` is called now and then.
+    /// Runs a step and returns the number of items added. Calls `sample` periodically.
     pub(super) fn take(
         &mut self,
         step: Step,
@@ -134,7 +136,8 @@ impl Population {
         Ok(sockets)
     }
 
-    /// Has these instances of each application register its part of these services.
+    /// Makes the given instances of each application register that application's share of
+    /// `services`.
     fn register(
         &mut self,
         step: Step,
@@ -166,7 +169,7 @@ impl Population {
         Ok(services.len() * instances.len())
     }
 
-    /// Lets the server do what it does when it is left alone.
+    /// Leaves the server idle for `length`, so that it can do background work.
     pub(super) fn rest(&mut self, length: Duration) -> io::Result<()> {
         let until = Instant::now() + length;
         self.clients
@@ -174,7 +177,7 @@ impl Population {
         Ok(())
     }
 
-    /// Has all say that they live, an application at a time.
+    /// Sends a heartbeat on every connection, one application at a time.
     pub(super) fn ping(&mut self) -> io::Result<()> {
         self.pinged = Instant::now();
         let mut ping = Vec::new();
@@ -194,13 +197,13 @@ impl Population {
         Ok(())
     }
 
-    /// What the server did wrong, if anything.
+    /// Describes the server's misbehavior, if any.
     pub(super) fn problem(&self) -> Option<String> {
         self.crowd.problem()
     }
 }
 
-/// Appends what a socket registers for these services, and tells how many frames that is.
+/// Appends a socket's registrations for `services` and returns the number of frames.
 fn write(listens: bool, socket: usize, services: &[usize], out: &mut Vec<u8>) -> usize {
     let text = wire::text(socket as u64, TEXT_BYTES);
     let boxes: Boxes = [text.as_str()].into_iter().collect();

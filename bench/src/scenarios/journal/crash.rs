@@ -1,6 +1,7 @@
-//! A server with many publishers is killed and started again on its journal, again and again.
+//! Repeatedly kills a server with many publishers and restarts it from its journal.
 //!
-//! The files are in the page cache, as after any crash of a process; nobody comes back, so every start finds the same.
+//! The files are in the page cache, as after any process crash. No client reconnects, so every
+//! restart replays the same data.
 
 use std::io;
 use std::time::Duration;
@@ -19,11 +20,11 @@ use crate::harness::wire::{self, Registration};
 use crate::report::goal::{at_least, at_most};
 use crate::report::{Report, median, ms, rounded, shown};
 
-/// Publishers of a connection.
+/// Publishers per connection.
 const PUBLISHERS_PER_CONNECTION: usize = 1_000;
-/// Services of all of them.
+/// The total number of services.
 const SERVICES: usize = 1_000;
-/// Published bytes of each.
+/// The size of each published value.
 const TEXT_LEN: usize = 200;
 
 const TITLE: &str = "journal: ready again after a kill";
@@ -122,7 +123,7 @@ fn tell(
             "awaited": awaited,
             "ready_ms": ms(start.took),
             "replay_ms": longest.map(ms),
-            // The log counts whole milliseconds.
+            // The log reports whole milliseconds.
             "replayed_per_second": (!each_core.is_zero())
                 .then(|| rounded(replayed as f64 / each_core.as_secs_f64())),
             "journal_mib": rounded(target.metric("rollcall_journal_bytes{of=\"disk\"}")? as f64 / f64::from(1 << 20)),

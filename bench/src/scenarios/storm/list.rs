@@ -1,36 +1,36 @@
-//! What subscribers of one service are shown, and when all of its publishers are in it.
+//! Checks whether a pushed list contains all publishers of a service.
 
 use rollcall_core::protocol::sofa::{Boxes, ReceivedData};
 
 use crate::harness::wire::{self, Opening};
 
-/// The service of this number.
+/// Returns the data id of a service.
 pub(crate) fn data_id(service: usize) -> String {
     format!("com.example.Storm{service}:1.0@DEFAULT")
 }
 
-/// The list of one service.
+/// The expected list of one service.
 #[derive(Debug)]
 pub(crate) struct List {
     data_id: String,
     publishers: usize,
     opening: Opening,
-    /// How long it is when it is complete.
+    /// The encoded length of the complete list.
     len: usize,
-    /// The last that was complete when somebody looked into it: others of the same bytes are too.
+    /// The last list that was decoded and found complete. Identical bytes need no decoding.
     complete: Vec<u8>,
 }
 
-/// What a push showed.
+/// The result of checking a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Shown {
     pub(crate) version: i64,
-    /// Whether every publisher was there.
+    /// Whether the list contained every publisher.
     pub(crate) is_complete: bool,
 }
 
 impl List {
-    /// Of so many publishers, whose texts are as long as this one.
+    /// Expects `publishers` entries, each as long as `text`.
     pub(crate) fn new(service: usize, publishers: usize, text: &Boxes) -> Self {
         let data_id = data_id(service);
         Self {
@@ -42,7 +42,7 @@ impl List {
         }
     }
 
-    /// What a push shows this subscriber; nothing if it is of another service or for somebody else.
+    /// Checks a push. Returns `None` if it is for another service or subscriber.
     pub(crate) fn shown(&mut self, content: &[u8], register_id: &str) -> Option<Shown> {
         let Some(push) = self.opening.open(content) else {
             return self.decoded(content, register_id);
@@ -63,7 +63,7 @@ impl List {
         })
     }
 
-    /// The same of a push that another codec wrote, or whose list is not known.
+    /// Checks a push by decoding it, for output of another encoder or an unknown list.
     fn decoded(&self, content: &[u8], register_id: &str) -> Option<Shown> {
         let push = ReceivedData::decode(content).ok()?;
         let is_mine = push.data_id == self.data_id && push.subscriber_regist_ids == [register_id];
