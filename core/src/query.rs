@@ -4,6 +4,7 @@
 //! slices, so that a question about everything never keeps a core from its clients for long.
 
 mod gathered;
+pub mod topic;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -14,10 +15,10 @@ use serde::{Deserialize, Serialize};
 use crate::model::clients::Clients;
 use crate::model::names::{CoreId, DataInfoId, Name, RegisterId, Scope};
 use crate::model::publisher::Publisher;
-use crate::session::pushes::TopicKey;
 use crate::stats::Stats;
 
 pub(crate) use gathered::{Gathered, Weigh};
+use topic::TopicKey;
 
 /// A question to a core. Each core answers for what it holds itself; the asker adds up.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

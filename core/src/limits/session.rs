@@ -71,8 +71,6 @@ pub const OVERDUE_MAX: u32 = 16;
 pub const INTEREST_KEPT: Duration = Duration::from_secs(60);
 /// Maximum number of such idle services per core. The one idle for longest is dropped first.
 pub const IDLE_INTERESTS_MAX: usize = 16 << 10;
-/// Interval at which a session compares the versions it watches with their remote owners.
-pub const COMPARE_EVERY: Duration = Duration::from_secs(2);
 /// Interval at which a session sends digests of its publishers to their owners.
 pub const DIGESTS_EVERY: Duration = Duration::from_secs(10);
 /// Maximum number of claims that a session adds to digests in one turn. The rest are compared the

@@ -7,6 +7,7 @@ use crate::protocol::bolt::{self, Head, Protocol, Status};
 use crate::protocol::sofa::{
     PushResult, RegisterResponse, register_response, result, sync_config_response,
 };
+use crate::stats::Stats;
 
 use super::refusal::Refused;
 
@@ -98,6 +99,13 @@ impl Answer {
             register_id,
             version,
         }
+    }
+
+    /// A refusal, which is counted in `stats`.
+    pub(super) fn refused(refused: Box<Refused>, stats: &mut Stats) -> Self {
+        stats.responses_refused += 1;
+        refused.refusal.count(stats);
+        Self::Refused(refused)
     }
 
     /// Says it in the words of the owner of what was registered.

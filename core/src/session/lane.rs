@@ -6,17 +6,16 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
 
 use crate::model::clients::Clients;
-use crate::model::names::{ConnectId, DataInfoId, Name, RegisterId, Scope};
+use crate::model::names::{ConnectId, DataInfoId, RegisterId};
 use crate::model::publisher::{Order, Publisher};
 use crate::model::version::DatumVersion;
-use crate::protocol::nacos::Wanted;
 
-use super::EndedBy;
 use super::answer::ReplyTo;
 use super::refusal::Refusal;
+
+pub use crate::query::topic::Slice;
 
 /// One message between two cores.
 #[derive(Debug)]
@@ -25,6 +24,8 @@ pub enum Lane {
     ToHome(ToHome),
     /// From a home core to the core that has the socket.
     ToSocket(ToSocket),
+    /// An operator takes these clients off.
+    TakeOff(Arc<[SocketAddr]>),
 }
 
 /// Which request of which connection is to be answered.
@@ -38,61 +39,15 @@ pub struct Asked {
     pub credit: u16,
 }
 
-/// The part of a datum that a push shows.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Slice {
-    /// All zones: scopes dataCenter and global share one body.
-    All,
-    /// One zone: scope zone.
-    Zone(Name),
-    /// One of these two for clients that take long lists packed: that of a zone, or all.
-    Packed(Option<Name>),
-    /// No publisher at all: what a blacklisted subscriber sees.
-    Nothing,
-    /// The instances that a Nacos client wants to see of it.
-    Instances(Wanted),
-    /// All publishers, for whoever reads plain JSON.
-    Plain,
-    /// All that another data center tells of it.
-    Center(Name),
-    /// Not a datum but the operator's value of this dataInfoId, for configurators.
-    Config,
-}
-
-impl Slice {
-    /// What a subscriber of this scope and zone sees.
-    pub(super) fn seen(scope: Scope, zone: &Name, takes_packed: bool) -> Self {
-        let zone = (scope == Scope::Zone).then(|| Name::clone(zone));
-        match (zone, takes_packed) {
-            (zone, true) => Self::Packed(zone),
-            (Some(zone), false) => Self::Zone(zone),
-            (None, false) => Self::All,
-        }
-    }
-
-    /// What this is before it is packed, if it ever is.
-    pub(super) fn unpacked(&self) -> Option<Self> {
-        match self {
-            Self::Packed(None) => Some(Self::All),
-            Self::Packed(Some(zone)) => Some(Self::Zone(Name::clone(zone))),
-            _ => None,
-        }
-    }
-
-    /// Which other data center it is of, if it is of one.
-    pub fn center(&self) -> Option<&Name> {
-        match self {
-            Self::Center(center) => Some(center),
-            _ => None,
-        }
-    }
-
-    /// Whether one registration may sit in both: a client's subscriber and its configurator may share an id, and who sees several data centers sits
-    /// once for each.
-    pub(super) fn is_apart_from(&self, other: &Self) -> bool {
-        let differ = (*self == Self::Config) != (*other == Self::Config);
-        differ || self.center() != other.center()
-    }
+/// Whose doing the end of a connection is: decides what becomes of its publishers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EndedBy {
+    /// The client closed it: they go now.
+    Peer,
+    /// The client was silent too long: they go now.
+    Silence,
+    /// We did (drain, limit, slow reader, bad input): they await their client for a grace.
+    Us,
 }
 
 /// To the home core. A request takes credit of the pair of cores, which comes back with its answer.
@@ -226,8 +181,6 @@ pub enum ToSocket {
         /// How many publishers.
         publishers: usize,
     },
-    /// An operator takes these clients off.
-    TakeOff(Arc<[SocketAddr]>),
     /// So many watches were taken; their credits are back.
     Credit(u32),
 }

@@ -1,7 +1,5 @@
 //! Registrations that are not taken: why, whether asking again can help, and what an operator wants to know of them.
 
-use std::fmt;
-
 use crate::cluster::exchange::Bound;
 use crate::limits;
 use crate::model::publisher::Order;
@@ -45,38 +43,63 @@ impl Refused {
 }
 
 /// Why a registration is not taken. The text names what must change.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// A field that must be there is null or blank.
+    #[error("{0} is missing")]
     Missing(&'static str),
     /// The event type is neither REGISTER nor UNREGISTER.
+    #[error("event type {0:?} is neither REGISTER nor UNREGISTER")]
     UnknownEventType(String),
     /// One connection has as many registrations as it may.
+    #[error(
+        "this connection has {} registrations, which is the limit",
+        limits::REGISTRATIONS_PER_CONNECTION_MAX
+    )]
     TooManyRegistrations,
     /// The node knows as many services as it may.
+    #[error(
+        "this server core holds {} services, which is the limit",
+        limits::SERVICES_PER_CORE_MAX
+    )]
     TooManyServices,
     /// What clients of this node register takes as much memory as it may.
+    #[error(
+        "registrations on this node would exceed the memory limit of {limit} bytes; see [session] published_bytes_max"
+    )]
     TooManyBytes {
         /// What it may take.
         limit: usize,
     },
     /// The service has publishers in as many zones as it may.
+    #[error(
+        "the service has publishers in {} zones, which is the limit",
+        limits::ZONES_PER_DATUM_MAX
+    )]
     TooManyZones,
     /// As many connections declare this registration as may.
+    #[error(
+        "{} connections use this registration id, which is the limit",
+        limits::CLAIMS_PER_REGISTRATION_MAX
+    )]
     TooManyClaims,
     /// The list of the service would be longer than it may.
+    #[error("the provider list of this service would exceed the limit of {bytes_max} bytes")]
     ListTooLong {
         /// The bound.
         bytes_max: usize,
     },
     /// The publisher alone is longer than the list of a service may be.
+    #[error("the data of this publisher alone exceeds the limit of {bytes_max} bytes")]
     LongerThanAnyList {
         /// The bound.
         bytes_max: usize,
     },
     /// Whoever asks, by the name of its key, has no right to it.
+    #[error("permission denied for {0}; grant access with `rollcall access add-key`")]
     Denied(Box<str>),
     /// What was removed is newer than this registration.
+    #[error("this registration was unregistered at version {}: register it again, or use a higher version", by.version)]
     Superseded {
         /// The order of the removal. What the connection asks next counts as later.
         by: Order,
@@ -143,58 +166,6 @@ impl From<Bound> for Refusal {
             Bound::OneInList { bytes_max } => Self::LongerThanAnyList { bytes_max },
             Bound::Zones => Self::TooManyZones,
             Bound::Memory { limit } => Self::TooManyBytes { limit },
-        }
-    }
-}
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Missing(field) => write!(f, "{field} is missing"),
-            Self::UnknownEventType(text) => {
-                write!(f, "event type {text:?} is neither REGISTER nor UNREGISTER")
-            }
-            Self::TooManyRegistrations => write!(
-                f,
-                "this connection has {} registrations, which is the limit",
-                limits::REGISTRATIONS_PER_CONNECTION_MAX
-            ),
-            Self::TooManyServices => write!(
-                f,
-                "this server core holds {} services, which is the limit",
-                limits::SERVICES_PER_CORE_MAX
-            ),
-            Self::TooManyBytes { limit } => write!(
-                f,
-                "registrations on this node would exceed the memory limit of {limit} bytes; see [session] published_bytes_max"
-            ),
-            Self::TooManyZones => write!(
-                f,
-                "the service has publishers in {} zones, which is the limit",
-                limits::ZONES_PER_DATUM_MAX
-            ),
-            Self::TooManyClaims => write!(
-                f,
-                "{} connections use this registration id, which is the limit",
-                limits::CLAIMS_PER_REGISTRATION_MAX
-            ),
-            Self::ListTooLong { bytes_max } => write!(
-                f,
-                "the provider list of this service would exceed the limit of {bytes_max} bytes"
-            ),
-            Self::LongerThanAnyList { bytes_max } => write!(
-                f,
-                "the data of this publisher alone exceeds the limit of {bytes_max} bytes"
-            ),
-            Self::Denied(who) => write!(
-                f,
-                "permission denied for {who}; grant access with `rollcall access add-key`"
-            ),
-            Self::Superseded { by } => write!(
-                f,
-                "this registration was unregistered at version {}: register it again, or use a higher version",
-                by.version
-            ),
         }
     }
 }

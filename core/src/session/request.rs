@@ -257,8 +257,9 @@ fn declared(
 }
 
 fn required<'a>(field: &'static str, value: &'a str) -> Result<&'a str, Refusal> {
-    match is_blank(value) {
-        true => Err(Refusal::Missing(field)),
-        false => Ok(value),
+    if is_blank(value) {
+        Err(Refusal::Missing(field))
+    } else {
+        Ok(value)
     }
 }

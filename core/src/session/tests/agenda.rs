@@ -40,7 +40,7 @@ impl Hot {
         for push in std::mem::take(&mut self.unanswered) {
             self.node.answer_without_turns(&push, true);
         }
-        self.node.one_turn(0);
+        self.node.turn(0);
         self.unanswered = self.node.sent();
         &self.unanswered
     }
@@ -114,13 +114,13 @@ fn a_long_list_goes_to_few_subscribers_at_a_time() {
 
     node.publish_without_turns(publisher, "long", 1, &"x".repeat(1 << 20));
     node.publish_without_turns(publisher, "short", 1, "here");
-    node.one_turn(0);
+    node.turn(0);
     let pushes = node.sent();
 
     let is_long = |push: &&Push| push.texts()[0].len() == 1 << 20;
     let long = pushes.iter().filter(is_long).count();
     assert!((1..=4).contains(&long), "{long}");
     assert_eq!(pushes.len() - long, 50);
-    while node.one_turn(0) {}
+    while node.turn(0) {}
     assert_eq!(node.sent().len(), 50 - long);
 }

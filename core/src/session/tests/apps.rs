@@ -231,7 +231,7 @@ fn an_application_can_be_told_to_register_anew() {
     publish(&mut node, shop, "shop", "s", 1);
     let clients = Clients::of_apps([(SHARED.into(), "pay".into())]);
     assert_eq!(
-        [0, 1].map(|core| node.sessions[core].touches(&clients, true)),
+        [0, 1].map(|core| node.session(core).touches(&clients, true)),
         [1, 0]
     );
 

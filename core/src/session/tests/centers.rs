@@ -22,19 +22,20 @@ fn name(node: &mut Node, center: &str, is_there: bool) {
 }
 
 fn command(node: &Node, center: &str, is_there: bool) -> MetaCommand {
-    let held = node.sessions[0].operators().provided(&Center::id(center));
+    let held = node.session(0).operators().provided(&Center::id(center));
     let version = held.map_or(1, |held| held.version + 1);
     let data_info_id = Center::id(center);
-    match is_there {
-        true => MetaCommand::Put {
+    if is_there {
+        MetaCommand::Put {
             data_info_id,
             version,
             value: "10.1.0.1:9600".into(),
-        },
-        false => MetaCommand::Remove {
+        }
+    } else {
+        MetaCommand::Remove {
             data_info_id,
             version,
-        },
+        }
     }
 }
 
@@ -48,7 +49,7 @@ fn node_with(cores: u16, centers: &[&str]) -> Node {
 
 /// A center tells who publishes a service there.
 fn tell(node: &mut Node, center: &str, id: &str, version: u64, texts: &[&str]) {
-    let home = node.sessions[0].home(&service(id));
+    let home = node.session(0).home(&service(id));
     let told = Told {
         center: center.into(),
         data_info_id: service(id),
@@ -108,7 +109,9 @@ fn a_subscriber_of_scope_global_gets_a_list_of_each_center_and_others_get_their_
         assert_eq!(third.len(), 2);
         assert_eq!(node.stats().subscribers, 2);
         assert_eq!(
-            node.sessions.iter().map(|it| it.recount()[0]).sum::<u64>(),
+            (0..node.engines.len())
+                .map(|core| node.recount(core)[0])
+                .sum::<u64>(),
             2
         );
     }

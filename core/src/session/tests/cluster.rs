@@ -299,7 +299,12 @@ fn a_table_with_another_slot_count_is_ignored() {
 
     among.hear(Event::Table(Arc::new(larger)));
 
-    assert_eq!(among.session.place.owner(&service("s")), OWNER);
+    among.said.clear();
+    among.ask(Request::Publisher {
+        declared: declared("s", ID, 2, ZONE),
+        boxes: Some(["y"].into_iter().collect()),
+    });
+    assert!(matches!(among.said[..], [(OWNER, Content::ToData(_))]));
 }
 
 #[test]

@@ -18,7 +18,7 @@ fn publisher(id: &str, index: u32) -> Request {
 fn exhaust(node: &mut Node, client: ConnectId, id: &str) {
     node.lanes_are_held = true;
     for index in 0..limits::CREDITS_PER_CORE {
-        assert!(node.sessions[0].admit(client, &service(id)));
+        assert!(node.engines[0].admit(client, &service(id)));
         node.ask(client, publisher(id, index));
     }
 }
@@ -30,13 +30,13 @@ fn a_request_without_credit_waits_and_is_resumed_when_there_is_some() {
     let (busy, waiting) = (node.open(0), node.open(0));
     exhaust(&mut node, busy, &remote);
 
-    assert!(!node.sessions[0].admit(waiting, &service(&remote)));
+    assert!(!node.engines[0].admit(waiting, &service(&remote)));
     assert_eq!(node.stats().queue_parked_requests, 1);
     node.lanes_are_held = false;
     node.run();
 
     assert_eq!(node.resumed, [waiting]);
-    assert!(node.sessions[0].admit(waiting, &service(&remote)));
+    assert!(node.engines[0].admit(waiting, &service(&remote)));
     assert_eq!(node.answers.len(), limits::CREDITS_PER_CORE as usize);
 }
 
@@ -49,7 +49,7 @@ fn long_registrations_take_credit_by_their_bytes() {
     let long = "x".repeat(4 << 20);
 
     let mut asked = 0;
-    while node.sessions[0].admit(client, &service(&remote)) {
+    while node.engines[0].admit(client, &service(&remote)) {
         asked += 1;
         node.publish_without_turns(client, &remote, asked, &long);
     }
@@ -59,7 +59,7 @@ fn long_registrations_take_credit_by_their_bytes() {
     node.run();
     assert_eq!(node.answers.len(), 16);
     exhaust(&mut node, client, &remote);
-    assert!(!node.sessions[0].admit(client, &service(&remote)));
+    assert!(!node.engines[0].admit(client, &service(&remote)));
 }
 
 #[test]
@@ -69,13 +69,13 @@ fn a_silent_core_holds_up_nobody_who_wants_another() {
     let (busy, waiting, client) = (node.open(0), node.open(0), node.open(0));
     node.silent = Some(CoreId(1));
     for index in 0..limits::CREDITS_PER_CORE {
-        assert!(node.sessions[0].admit(busy, &service(&silent)));
+        assert!(node.engines[0].admit(busy, &service(&silent)));
         node.ask(busy, publisher(&silent, index));
     }
-    assert!(!node.sessions[0].admit(waiting, &service(&silent)));
+    assert!(!node.engines[0].admit(waiting, &service(&silent)));
 
     for version in 1..10 {
-        assert!(node.sessions[0].admit(client, &service(&other)));
+        assert!(node.engines[0].admit(client, &service(&other)));
         node.subscribe(client, &other, "sub");
         node.publish(client, &other, version, "here");
         node.settle();
@@ -97,7 +97,7 @@ fn connections_that_end_while_a_core_is_silent_are_forgotten() {
 
     for _ in 0..3 * limits::PARKED_GONE_MAX {
         let client = node.open(0);
-        assert!(!node.sessions[0].admit(client, &service(&remote)));
+        assert!(!node.engines[0].admit(client, &service(&remote)));
         node.close(client, EndedBy::Peer);
     }
 
@@ -112,7 +112,7 @@ fn the_own_core_needs_no_credit() {
     let client = node.open(0);
     exhaust(&mut node, client, &remote);
 
-    assert!(node.sessions[0].admit(client, &service(&local)));
+    assert!(node.engines[0].admit(client, &service(&local)));
 }
 
 #[test]
@@ -125,10 +125,10 @@ fn connections_that_ended_while_they_waited_use_up_nobodys_turn() {
         .map(|_| node.open(0))
         .collect();
     for &client in &ended {
-        assert!(!node.sessions[0].admit(client, &service(&remote)));
+        assert!(!node.engines[0].admit(client, &service(&remote)));
     }
     let waiting = node.open(0);
-    assert!(!node.sessions[0].admit(waiting, &service(&remote)));
+    assert!(!node.engines[0].admit(waiting, &service(&remote)));
     for client in ended {
         node.close(client, EndedBy::Peer);
     }
@@ -150,7 +150,7 @@ fn requests_that_need_no_credit_after_all_leave_it_to_the_next() {
         .map(|_| node.open(0))
         .collect();
     for &client in &waiting {
-        assert!(!node.sessions[0].admit(client, &service(&remote)));
+        assert!(!node.engines[0].admit(client, &service(&remote)));
     }
 
     node.lanes_are_held = false;
@@ -158,7 +158,7 @@ fn requests_that_need_no_credit_after_all_leave_it_to_the_next() {
     let mut served = 0;
     while !node.resumed.is_empty() {
         for client in std::mem::take(&mut node.resumed) {
-            if node.sessions[0].admit(client, &service(&remote)) {
+            if node.engines[0].admit(client, &service(&remote)) {
                 node.subscribe(client, &remote, "joins-what-is-watched");
                 served += 1;
             }
@@ -176,7 +176,7 @@ fn watches_give_their_credit_back() {
     let remote = node.service_at(1);
 
     for round in 0..2 * limits::CREDITS_PER_CORE {
-        assert!(node.sessions[0].admit(client, &service(&remote)), "{round}");
+        assert!(node.engines[0].admit(client, &service(&remote)), "{round}");
         node.subscribe(client, &remote, "sub");
         node.unsubscribe(client, &remote, "sub");
         node.sent();

@@ -5,11 +5,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::cluster::exchange::ToData;
 use crate::data::journal::Journal;
 use crate::data::journal::replay::ReplayedService;
 use crate::data::{self, Data};
+use crate::engine::{ClientEffect, Engine, EngineOptions, FederationEffect, Observer};
 use crate::limits;
-use crate::machine::{Instant, Machine, Now};
+use crate::machine::{Instant, Now};
 use crate::model::names::{ConnectId, CoreId, DataInfoId, Member, Name, NodeId, RegisterId, Scope};
 use crate::model::publisher::{Holder, Order, Publisher};
 use crate::model::version::DatumVersion;
@@ -18,7 +20,7 @@ use crate::protocol::sofa::{Boxes, ReceivedConfigData, ReceivedData, received_co
 use crate::session::answer::{Answer, Kind, ReplyTo};
 use crate::session::lane::{Lane, ToSocket};
 use crate::session::request::{Declared, Request};
-use crate::session::{Effect, EndedBy, Event, Place, Rules, Session};
+use crate::session::{EndedBy, Event, Place, Rules, Session};
 use crate::stats::Stats;
 use crate::support::tables::Seed;
 
@@ -27,8 +29,7 @@ pub(super) const ZONE: &str = "zone-a";
 
 pub(super) struct Node {
     pub(super) now: Now,
-    pub(super) sessions: Vec<Session>,
-    pub(super) datas: Vec<Data>,
+    pub(super) engines: Vec<Engine<OwnerFaults>>,
     /// Messages to owners are lost.
     pub(super) owner_is_silent: bool,
     /// What owners would say is lost.
@@ -45,7 +46,7 @@ pub(super) struct Node {
     pub(super) resumed: Vec<ConnectId>,
     /// What it wants to be told by other data centers.
     pub(super) followed: BTreeSet<(Name, DataInfoId)>,
-    pub(super) to_owners: Vec<crate::cluster::exchange::ToData>,
+    pub(super) to_owners: Vec<ToData>,
     /// How many bodies went from core to core.
     pub(super) bodies_sent: usize,
     /// How long the last push was.
@@ -58,6 +59,32 @@ pub(super) struct Node {
     /// What clients were told.
     pub(super) history: Vec<Push>,
     slots: u32,
+}
+
+/// Records the messages to the owner shard, and drops messages in either direction on request.
+#[derive(Default)]
+pub(super) struct OwnerFaults {
+    drops_requests: bool,
+    drops_replies: bool,
+    requests: Vec<ToData>,
+}
+
+impl Observer for OwnerFaults {
+    fn on_data_event(&mut self, _: Now, _: &Data, event: &mut data::Event) -> bool {
+        let data::Event::FromSession { message, .. } = event else {
+            return true;
+        };
+        self.requests.push(message.clone());
+        !self.drops_requests
+    }
+
+    fn on_data_effect(&mut self, _: Now, effect: &mut data::Effect) -> bool {
+        match effect {
+            data::Effect::ToSession { .. } => !self.drops_replies,
+            data::Effect::Report(_) => false,
+            other => panic!("without a journal there is nothing else to do: {other:?}"),
+        }
+    }
 }
 
 /// A push as its client reads it.
@@ -95,24 +122,28 @@ impl Node {
 
     /// One where the list of a service may come to so many bytes.
     pub(super) fn with_lists_of(cores: u16, rules: &Rules, list_bytes_max: usize) -> Self {
-        let node = NodeId(1);
-        let member = |core| Member {
-            node,
-            core: CoreId(core),
+        let now = Now {
+            monotonic: Instant(1_000_000_000),
+            wall_ms: 1_800_000_000_000,
         };
-        let place = |core| Place::alone(member(core), 77, cores);
+        let engine = |core| {
+            let me = Member {
+                node: NodeId(1),
+                core: CoreId(core),
+            };
+            let session = Session::with_rules(Place::alone(me, 77, cores), Seed(1), rules.clone());
+            let data = Data::new(Seed(2), DatumVersion::NOTHING_KNOWN, Journal::off());
+            let data = data.within(list_bytes_max, Arc::clone(&rules.memory));
+            let options = EngineOptions {
+                me,
+                cores,
+                seed: Seed(3),
+            };
+            Engine::new(options, now, session, data, OwnerFaults::default())
+        };
         Self {
-            now: Now {
-                monotonic: Instant(1_000_000_000),
-                wall_ms: 1_800_000_000_000,
-            },
-            sessions: (0..cores)
-                .map(|core| Session::with_rules(place(core), Seed(1), rules.clone()))
-                .collect(),
-            datas: (0..cores)
-                .map(|_| Data::new(Seed(2), DatumVersion::NOTHING_KNOWN, Journal::off()))
-                .map(|data| data.within(list_bytes_max, Arc::clone(&rules.memory)))
-                .collect(),
+            now,
+            engines: (0..cores).map(engine).collect(),
             owner_is_silent: false,
             owner_is_mute: false,
             full: BTreeSet::new(),
@@ -155,10 +186,11 @@ impl Node {
             version: DatumVersion::new(7),
             publishers: publishers.map(Arc::new).collect(),
         };
-        let owner = self.sessions[0].home(&service.data_info_id);
+        let owner = self.session(0).home(&service.data_info_id);
         let (now, grace) = (self.now.monotonic, limits::RETURN_GRACE);
-        self.datas[owner.index()].recover(now, grace, vec![service]);
-        self.datas[owner.index()].serve(now);
+        let data = self.engines[owner.index()].data_mut();
+        data.recover(now, grace, vec![service]);
+        data.serve(now);
     }
 
     pub(super) fn open(&mut self, core: u16) -> ConnectId {
@@ -326,9 +358,16 @@ impl Node {
     }
 
     pub(super) fn tell(&mut self, core: u16, event: Event) {
-        let mut out = Vec::new();
-        self.sessions[usize::from(core)].handle(self.now, event, &mut out);
-        self.perform(core, out);
+        self.drive(core, |engine| engine.enqueue(event));
+    }
+
+    pub(super) fn session(&self, core: usize) -> &Session {
+        self.engines[core].peek_session()
+    }
+
+    /// The numbers of subscribers and configurators of a core, from a walk over all groups.
+    pub(super) fn recount(&self, core: usize) -> [u64; 2] {
+        self.session(core).connection_side.queries().recount()
     }
 
     /// Turns until nothing is due.
@@ -368,19 +407,14 @@ impl Node {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        let sessions = self.sessions.iter().filter_map(Session::next_timeout);
-        sessions
-            .chain(self.datas.iter().filter_map(Data::next_timeout))
-            .min()
+        self.engines.iter().filter_map(Engine::next_timeout).min()
     }
 
     pub(super) fn stats(&mut self) -> Stats {
         let mut sum = Stats::default();
-        for session in &mut self.sessions {
-            sum.add(session.gauge());
-        }
-        for data in &mut self.datas {
-            sum.add(data.gauge());
+        for engine in &mut self.engines {
+            sum.add(engine.session().gauge());
+            sum.add(engine.data_mut().gauge());
         }
         sum
     }
@@ -388,8 +422,8 @@ impl Node {
     /// The texts that the owner holds.
     pub(super) fn stored(&self, id: &str) -> Vec<String> {
         let id = service(id);
-        let owner = self.sessions[0].home(&id);
-        let Some(datum) = self.datas[owner.index()].datum(&id) else {
+        let owner = self.session(0).home(&id);
+        let Some(datum) = self.engines[owner.index()].data().datum(&id) else {
             return Vec::new();
         };
         let publishers = datum.publishers().iter();
@@ -400,8 +434,11 @@ impl Node {
 
     pub(super) fn version(&self, id: &str) -> i64 {
         let id = service(id);
-        let owner = self.sessions[0].home(&id);
-        let datum = self.datas[owner.index()].datum(&id).expect("a datum");
+        let owner = self.session(0).home(&id);
+        let datum = self.engines[owner.index()]
+            .data()
+            .datum(&id)
+            .expect("a datum");
         datum.version().wire()
     }
 
@@ -409,12 +446,72 @@ impl Node {
     pub(super) fn service_at(&self, core: u16) -> String {
         let mut names = (0..).map(|number| format!("service-{number}"));
         names
-            .find(|name| self.sessions[0].home(&service(name)) == CoreId(core))
+            .find(|name| self.session(0).home(&service(name)) == CoreId(core))
             .expect("every core is the home of some")
     }
 
+    /// A publish whose consequences wait for the next turn.
+    pub(super) fn publish_without_turns(
+        &mut self,
+        on: ConnectId,
+        id: &str,
+        version: i64,
+        text: &str,
+    ) {
+        let units: Vec<u16> = text.encode_utf16().collect();
+        let request = Request::Publisher {
+            declared: declared(id, "pub", version, ZONE),
+            boxes: Some(Boxes::from_utf16([units.as_slice()])),
+        };
+        self.ask(on, request);
+    }
+
+    /// An acknowledgement whose consequences wait for the next turn.
+    pub(super) fn answer_without_turns(&mut self, push: &Push, delivered: bool) {
+        let acknowledged = Event::Acknowledged {
+            connect_id: push.connect_id,
+            request_id: push.request_id,
+            delivered,
+        };
+        self.tell(push.connect_id.core.0, acknowledged);
+    }
+
+    /// As `settle`, remembering what every client was told.
+    pub(super) fn settle_recording(&mut self) {
+        loop {
+            let pushes = self.delivered();
+            if pushes.is_empty() {
+                return;
+            }
+            self.history.extend(pushes);
+        }
+    }
+
+    /// The text that this client was told last.
+    pub(super) fn held_by(&self, client: ConnectId) -> Option<&str> {
+        let mut pushes = self.history.iter().rev();
+        let last = pushes.find(|push| push.connect_id == client)?;
+        last.texts().first().copied()
+    }
+
+    /// Another connection in the slot of one that ended.
+    pub(super) fn reopen(&mut self, ended: ConnectId) -> ConnectId {
+        let connect_id = ConnectId {
+            generation: ended.generation + 1,
+            ..ended
+        };
+        let opened = Event::Opened {
+            connect_id,
+            stamp: 1_000_000,
+            peer: SocketAddr::from(([10, 0, 0, 99], 4000)),
+            local: SocketAddr::from(([10, 0, 0, 100], 9600)),
+        };
+        self.tell(ended.core.0, opened);
+        connect_id
+    }
+
     fn core_count(&self) -> u16 {
-        u16::try_from(self.sessions.len()).expect("few cores")
+        u16::try_from(self.engines.len()).expect("few cores")
     }
 
     fn set_time(&mut self, to: Instant) {
@@ -423,102 +520,67 @@ impl Node {
         self.now.wall_ms += u64::try_from(passed.as_millis()).expect("a short test");
     }
 
-    fn turn(&mut self, core: u16) -> bool {
-        let index = usize::from(core);
-        let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= self.now.monotonic);
-        let (data_due, session_due) = (
-            is_due(self.datas[index].next_timeout()),
-            is_due(self.sessions[index].next_timeout()),
-        );
-        let mut out = Vec::new();
-        self.datas[index].handle_timeout(self.now, &mut out);
-        self.perform_data(core, out);
-        let mut out = Vec::new();
-        self.sessions[index].handle_timeout(self.now, &mut out);
-        let busy = data_due || session_due || !out.is_empty();
-        self.perform(core, out);
-        busy
+    /// Runs one round of timeouts on a core. Returns whether anything was due.
+    pub(super) fn turn(&mut self, core: u16) -> bool {
+        let due = self.engines[usize::from(core)].next_timeout();
+        self.drive(core, Engine::handle_timeouts);
+        due.is_some_and(|at| at <= self.now.monotonic)
     }
 
-    fn perform(&mut self, core: u16, effects: Vec<Effect>) {
-        for effect in effects {
+    /// Gives an input to the engine of a core, and carries out its output.
+    fn drive(&mut self, core: u16, input: impl FnOnce(&mut Engine<OwnerFaults>)) {
+        let engine = &mut self.engines[usize::from(core)];
+        engine.set_time(self.now);
+        engine.observer.drops_requests = self.owner_is_silent;
+        engine.observer.drops_replies = self.owner_is_mute;
+        input(engine);
+        engine.settle();
+        self.to_owners.append(&mut engine.observer.requests);
+        let output = std::mem::take(&mut engine.output);
+        assert!(output.peers.is_empty(), "this node is standalone");
+        self.taken_off.extend(output.taken_offline.concat());
+        for (to, message) in output.cores {
+            self.bodies_sent +=
+                usize::from(matches!(message, Lane::ToSocket(ToSocket::Body { .. })));
+            self.lanes.push_back((CoreId(core), to, message));
+        }
+        for effect in output.federation {
             match effect {
-                Effect::Answer {
+                FederationEffect::Follow {
+                    center,
+                    data_info_id,
+                } => self.followed.insert((center, data_info_id)),
+                FederationEffect::Unfollow {
+                    center,
+                    data_info_id,
+                } => self.followed.remove(&(center, data_info_id)),
+            };
+        }
+        for effect in output.clients {
+            match effect {
+                ClientEffect::Answer {
                     connect_id, answer, ..
                 } => self.answers.push((connect_id, answer)),
-                Effect::Push {
+                ClientEffect::Push {
                     connect_id,
                     request_id,
                 } => self.push(core, connect_id, request_id),
-                Effect::Resume(connect_id) => self.resumed.push(connect_id),
-                Effect::Close(connect_id) => self.closed.push(connect_id),
-                Effect::TakenOff(clients) => self.taken_off.extend(clients),
-                Effect::ToCore { core: to, message } => {
-                    if matches!(message, Lane::ToSocket(ToSocket::Body { .. })) {
-                        self.bodies_sent += 1;
-                    }
-                    self.lanes.push_back((CoreId(core), to, message));
-                }
-                Effect::HoldGraces(is_on) => {
-                    let mut out = Vec::new();
-                    let event = data::Event::HoldGraces(is_on);
-                    self.datas[usize::from(core)].handle(self.now, event, &mut out);
-                    self.perform_data(core, out);
-                }
-                Effect::Expel(clients) => {
-                    let mut out = Vec::new();
-                    let event = data::Event::Expel(clients);
-                    self.datas[usize::from(core)].handle(self.now, event, &mut out);
-                    self.perform_data(core, out);
-                }
-                Effect::ToData { owner, message } => {
-                    self.to_owners.push(message.clone());
-                    if !self.owner_is_silent {
-                        let core = CoreId(core);
-                        self.tell_data(Member { node: owner, core }, message);
-                    }
-                }
-                Effect::Follow {
-                    center,
-                    data_info_id,
-                } => {
-                    self.followed.insert((center, data_info_id));
-                }
-                Effect::Unfollow {
-                    center,
-                    data_info_id,
-                } => {
-                    self.followed.remove(&(center, data_info_id));
-                }
-                Effect::Declare { .. } | Effect::ToNode { .. } => {
-                    unreachable!("this node is alone")
-                }
+                ClientEffect::Resume(connect_id) => self.resumed.push(connect_id),
+                ClientEffect::Close(connect_id) => self.closed.push(connect_id),
             }
         }
     }
 
-    /// Home and owner are one core.
-    pub(super) fn tell_data(&mut self, session: Member, message: crate::cluster::exchange::ToData) {
-        let mut out = Vec::new();
-        let event = data::Event::FromSession { session, message };
-        self.datas[session.core.index()].handle(self.now, event, &mut out);
-        self.perform_data(session.core.0, out);
-    }
-
-    fn perform_data(&mut self, _core: u16, effects: Vec<data::Effect>) {
-        for effect in effects {
-            match effect {
-                data::Effect::ToSession { session, message } if !self.owner_is_mute => {
-                    self.tell(session.core.0, Event::FromData(message));
-                }
-                data::Effect::ToSession { .. } | data::Effect::Report(_) => {}
-                other => panic!("without a journal there is nothing else to do: {other:?}"),
-            }
-        }
+    /// Delivers a delayed message to the shard on the session's core.
+    pub(super) fn tell_data(&mut self, session: Member, message: ToData) {
+        self.drive(session.core.0, |engine| {
+            engine.handle_data_event(data::Event::FromSession { session, message });
+            engine.route_data_effects();
+        });
     }
 
     fn push(&mut self, core: u16, connect_id: ConnectId, request_id: u32) {
-        let session = &mut self.sessions[usize::from(core)];
+        let session = self.engines[usize::from(core)].session();
         if self.full.contains(&connect_id) {
             session.no_room(connect_id, request_id);
             return;
@@ -616,73 +678,4 @@ pub(super) fn declared(id: &str, register_id: &str, version: i64, zone: &str) ->
 /// The answer to a publisher that was taken.
 pub(super) fn taken(register_id: &str, version: i64) -> Answer {
     Answer::registered(Kind::Publisher, RegisterId::new(register_id), version)
-}
-
-impl Node {
-    /// A publish whose consequences wait for the next turn.
-    pub(super) fn publish_without_turns(
-        &mut self,
-        on: ConnectId,
-        id: &str,
-        version: i64,
-        text: &str,
-    ) {
-        let units: Vec<u16> = text.encode_utf16().collect();
-        let request = Request::Publisher {
-            declared: declared(id, "pub", version, ZONE),
-            boxes: Some(Boxes::from_utf16([units.as_slice()])),
-        };
-        self.ask(on, request);
-    }
-
-    /// An acknowledgement whose consequences wait for the next turn.
-    pub(super) fn answer_without_turns(&mut self, push: &Push, delivered: bool) {
-        let acknowledged = Event::Acknowledged {
-            connect_id: push.connect_id,
-            request_id: push.request_id,
-            delivered,
-        };
-        self.tell(push.connect_id.core.0, acknowledged);
-    }
-
-    /// True if anything was due.
-    pub(super) fn one_turn(&mut self, core: u16) -> bool {
-        self.turn(core)
-    }
-
-    /// As `settle`, remembering what every client was told.
-    pub(super) fn settle_recording(&mut self) {
-        loop {
-            let pushes = self.delivered();
-            if pushes.is_empty() {
-                return;
-            }
-            self.history.extend(pushes);
-        }
-    }
-
-    /// The text that this client was told last.
-    pub(super) fn held_by(&self, client: ConnectId) -> Option<&str> {
-        let mut pushes = self.history.iter().rev();
-        let last = pushes.find(|push| push.connect_id == client)?;
-        last.texts().first().copied()
-    }
-}
-
-impl Node {
-    /// Another connection in the slot of one that ended.
-    pub(super) fn reopen(&mut self, ended: ConnectId) -> ConnectId {
-        let connect_id = ConnectId {
-            generation: ended.generation + 1,
-            ..ended
-        };
-        let opened = Event::Opened {
-            connect_id,
-            stamp: 1_000_000,
-            peer: SocketAddr::from(([10, 0, 0, 99], 4000)),
-            local: SocketAddr::from(([10, 0, 0, 100], 9600)),
-        };
-        self.tell(ended.core.0, opened);
-        connect_id
-    }
 }

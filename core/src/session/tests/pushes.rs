@@ -298,9 +298,9 @@ fn a_fan_out_ends_although_others_join_and_newer_versions_come() {
     node.settle();
 
     node.publish_without_turns(publisher, "s", 1, "one");
-    node.one_turn(0);
+    node.turn(0);
     node.publish_without_turns(publisher, "s", 2, "two");
-    node.one_turn(0);
+    node.turn(0);
     let late = node.open(0);
     let joins = crate::session::request::Request::Subscriber {
         declared: super::node::declared("s", "late", 1, ZONE),
@@ -329,7 +329,7 @@ fn a_fan_out_over_a_list_that_shrinks_passes_over_nobody() {
     node.settle();
     let slices = |node: &mut Node, count| {
         for _ in 0..count {
-            node.one_turn(0);
+            node.turn(0);
         }
     };
     node.publish_without_turns(publisher, "s", 1, "one");

@@ -14,8 +14,8 @@ use crate::session::EndedBy;
 use crate::session::questions::Facts;
 
 fn ask(node: &Node, query: &Query) -> Answer {
-    let session = || node.sessions[0].answer(query, |_| Facts::default());
-    let answer = node.datas[0].answer(query).or_else(session);
+    let session = || node.session(0).answer(query, |_| Facts::default());
+    let answer = node.engines[0].data().answer(query).or_else(session);
     answer.expect("a question for one of the roles")
 }
 
@@ -29,7 +29,7 @@ fn seated(node: &Node) -> [[u64; 2]; 2] {
     else {
         panic!("counts are answered with counts");
     };
-    [[subscribers, configurators], node.sessions[0].recount()]
+    [[subscribers, configurators], node.recount(0)]
 }
 
 #[test]
@@ -52,7 +52,7 @@ fn the_numbers_of_subscribers_are_kept_however_they_come_and_go() {
     node.close(clients[1], EndedBy::Peer);
     assert_eq!(seated(&node), [[5, 2]; 2], "after a connection has ended");
 
-    let off = node.sessions[0].peer(clients[2]).expect("a connection");
+    let off = node.session(0).peer(clients[2]).expect("a connection");
     node.tell_all(|| crate::session::Event::Order(Order::Off(Clients::with([off]))));
     assert_eq!(seated(&node), [[2, 1]; 2], "after one was taken off");
 
@@ -117,7 +117,7 @@ fn names(slices: &[Vec<HeldPublisher>]) -> Vec<String> {
 }
 
 fn of_connection(node: &Node, connect_id: ConnectId) -> Selection {
-    let peer = node.sessions[0].peer(connect_id).expect("a connection");
+    let peer = node.session(0).peer(connect_id).expect("a connection");
     Selection::Connections(Arc::new([peer].into()))
 }
 
@@ -238,7 +238,7 @@ fn as_many_connections_as_one_may_ask_for_are_one_walk() {
             let query = |after| listing(of.clone(), after);
             slices(node, query, publishers, |_, _| {})
         };
-        let peers = clients.iter().map(|&client| node.sessions[0].peer(client));
+        let peers = clients.iter().map(|&client| node.session(0).peer(client));
         let peers: BTreeSet<_> = peers.map(|peer| peer.expect("a connection")).collect();
 
         let all = walk(&mut node, Selection::All);
@@ -381,7 +381,7 @@ fn subscribers_and_connections_are_listed_in_slices() {
     let of = of_connection(&node, clients[7]);
     assert_eq!(subscribers(of, &mut node), 2);
 
-    let address = node.sessions[0].peer(clients[7]);
+    let address = node.session(0).peer(clients[7]);
     let connections = |address, node: &mut Node| {
         let query = |after| Query::Connections { address, after };
         let slice_of = |answer| match answer {

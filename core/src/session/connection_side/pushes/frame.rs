@@ -9,11 +9,10 @@ use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::version::DatumVersion;
 use crate::protocol::bolt::{FrameError, Head, Protocol, Shared};
 use crate::protocol::sofa::{received_config_data, received_data};
-use crate::session::index::{ConnectionIndex, Index};
-use crate::session::lane::Slice;
+use crate::query::topic::{Slice, TopicKey};
+use crate::session::connection_side::index::{ConnectionIndex, Index};
 
 use super::Pushes;
-use super::TopicKey;
 use super::body::Body;
 
 /// The own bytes of a push, and the body to be sent after them.

@@ -2,33 +2,13 @@
 
 use std::rc::Rc;
 
-use serde::{Deserialize, Serialize};
-
 use crate::machine::Instant;
-use crate::model::memory;
-use crate::model::names::DataInfoId;
 use crate::model::version::DatumVersion;
-use crate::session::chain::{Chain, Link, Linked};
-use crate::session::index::{GroupIndex, TopicIndex};
-use crate::session::lane::Slice;
+use crate::query::topic::TopicKey;
+use crate::session::connection_side::chain::{Chain, Link, Linked};
+use crate::session::connection_side::index::{GroupIndex, TopicIndex};
 
 use super::body::Body;
-
-/// A part of a datum that this core watches for its subscribers.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct TopicKey {
-    /// Which service.
-    pub data_info_id: DataInfoId,
-    /// Which part.
-    pub slice: Slice,
-}
-
-impl TopicKey {
-    /// What its first subscriber on a core adds to the memory of the node, at most.
-    pub(super) fn weight(&self) -> usize {
-        memory::TOPIC_BYTES + memory::WATCHED_BYTES + self.data_info_id.len()
-    }
-}
 
 #[derive(Debug)]
 pub(super) struct Topic {

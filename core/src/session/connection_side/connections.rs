@@ -8,10 +8,10 @@ use crate::limits;
 use crate::model::clients::Clients;
 use crate::model::names::{Address, ConnectId, CoreId, Name};
 
-use super::answer::ReplyTo;
 use super::in_flight::Unacknowledged;
 use super::index::{ConnectionIndex, GroupIndex, Index};
 use super::pages::Pages;
+use crate::session::answer::ReplyTo;
 
 /// One connected client.
 #[derive(Debug)]
@@ -50,6 +50,10 @@ pub struct Connection {
 }
 
 impl Connection {
+    pub(in crate::session) fn has_publishers(&self) -> bool {
+        self.publishers > 0
+    }
+
     pub(super) fn has_room_for_subscription(&self) -> bool {
         self.subscriptions < limits::REGISTRATIONS_PER_CONNECTION_MAX
     }
@@ -81,14 +85,14 @@ impl Connection {
     }
 
     /// Whether something that it registered is of these clients.
-    pub(super) fn is_of(&self, clients: &Clients) -> bool {
+    fn is_of(&self, clients: &Clients) -> bool {
         let apps = self.apps.others.iter();
         let mut apps = apps.chain(&self.apps.last);
         clients.have(self.peer, "") || apps.any(|app| clients.have(self.peer, app))
     }
 
     /// The home cores that were told something.
-    pub(super) fn homes(&self) -> impl Iterator<Item = CoreId> + use<> {
+    pub(in crate::session) fn homes(&self) -> impl Iterator<Item = CoreId> + use<> {
         self.homes.iter()
     }
 }
@@ -207,6 +211,14 @@ impl Connections {
         start: u64,
     ) -> impl Iterator<Item = (u64, Option<&Connection>)> {
         self.places.places_from(start)
+    }
+
+    pub(super) fn of_clients(&self, clients: &Clients) -> impl Iterator<Item = &Connection> {
+        let candidates = (!clients.are_none()).then(|| self.iter());
+        candidates
+            .into_iter()
+            .flatten()
+            .filter(|it| it.is_of(clients))
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Connection> {

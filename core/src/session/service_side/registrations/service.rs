@@ -134,9 +134,10 @@ impl Service {
         start: u64,
     ) -> impl Iterator<Item = (u64, Option<&Arc<Publisher>>)> {
         let size = self.registrations.num_buckets() as u64;
-        let start = match start >> 32 == size {
-            true => start & u64::from(u32::MAX),
-            false => 0,
+        let start = if start >> 32 == size {
+            start & u64::from(u32::MAX)
+        } else {
+            0
         };
         (start..size).map(move |bucket| {
             let registration = self.registrations.get_bucket(bucket as usize);
@@ -208,9 +209,10 @@ impl Registration {
 
     /// Whether one more connection may declare it.
     pub(super) fn check_claims(&self) -> Result<(), Refusal> {
-        match self.displaced.len() + 1 < limits::CLAIMS_PER_REGISTRATION_MAX {
-            true => Ok(()),
-            false => Err(Refusal::TooManyClaims),
+        if self.displaced.len() + 1 < limits::CLAIMS_PER_REGISTRATION_MAX {
+            Ok(())
+        } else {
+            Err(Refusal::TooManyClaims)
         }
     }
 

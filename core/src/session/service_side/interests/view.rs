@@ -14,7 +14,7 @@ use crate::model::version::DatumVersion;
 use crate::protocol::json;
 use crate::protocol::nacos::{Settings, Worlds, service_info};
 use crate::protocol::sofa::received_data;
-use crate::session::lane::Slice;
+use crate::query::topic::Slice;
 
 /// The session's copy of a datum.
 #[derive(Debug)]

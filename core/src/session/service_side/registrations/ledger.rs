@@ -17,7 +17,7 @@ use crate::model::names::{ConnectId, DataInfoId, RegisterId};
 use crate::model::publisher::{Holder, Order, Publisher};
 use crate::session::lane::Tally;
 use crate::session::refusal::Refusal;
-use crate::session::roster::Roster;
+use crate::session::service_side::roster::Roster;
 use crate::support::budget::Share;
 use crate::support::sets::SmallSet;
 use crate::support::tables::{Seed, Table};
@@ -520,19 +520,21 @@ fn check_count(
 ) -> Result<(), Refusal> {
     let declared = declared.get(&connect_id);
     let count = declared.map_or(0, Declared::len);
-    match count < limits::REGISTRATIONS_PER_CONNECTION_MAX {
-        true => Ok(()),
-        false => Err(Refusal::TooManyRegistrations),
+    if count < limits::REGISTRATIONS_PER_CONNECTION_MAX {
+        Ok(())
+    } else {
+        Err(Refusal::TooManyRegistrations)
     }
 }
 
 /// Whether so many bytes may take the place of others.
 fn check_room(share: &mut Share, replaced: usize, bytes: usize) -> Result<(), Refusal> {
-    match bytes <= replaced || share.has_room(bytes - replaced) {
-        true => Ok(()),
-        false => Err(Refusal::TooManyBytes {
+    if bytes <= replaced || share.has_room(bytes - replaced) {
+        Ok(())
+    } else {
+        Err(Refusal::TooManyBytes {
             limit: share.limit(),
-        }),
+        })
     }
 }
 

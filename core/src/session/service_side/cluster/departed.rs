@@ -3,83 +3,26 @@
 //! A half-open connection elsewhere may still claim an older one. The owner knows that; but where all copies of a slot are lost, and the session
 //! that heard the client last, only those know who were shown it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::cluster::exchange::Change;
 use crate::cluster::resync::Shown;
 use crate::machine::Instant;
 use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::{Order, Publisher, Publishers};
 use crate::model::tombstones::Tombstones;
-use crate::model::version::DatumVersion;
 use crate::support::tables::Seed;
-
-use super::Session;
 
 /// Those of the last minutes. Apart from what this session took back itself, which a wave of others' removals must not push out.
 #[derive(Debug)]
 pub(super) struct Departed(Tombstones);
-
-impl Session {
-    /// The owner says that the list of this service changes so from the version `from`. A lone node notes nothing: its owner ends with its sessions.
-    ///
-    /// Whom it loses although a client here publishes it was taken back elsewhere, and that client's connection is half-open. Nobody else may be
-    /// left who knows that when the slot changes hands, so it is remembered as if it had been said here.
-    pub(super) fn note_departures(
-        &mut self,
-        now: Instant,
-        service: &DataInfoId,
-        from: DatumVersion,
-        changes: &[Change],
-    ) {
-        let Some(cluster) = &mut self.cluster else {
-            return;
-        };
-        let mut lost = BTreeMap::new();
-        for change in changes {
-            match change {
-                Change::Removed(register_id) => {
-                    let listed = self.interests.listed(service);
-                    if let Some(publisher) = listed.and_then(|it| it.find(register_id)) {
-                        cluster.departed.note(now, service, publisher);
-                    }
-                    let order = self.registrations.confirmed(service, register_id);
-                    lost.extend(order.map(|order| (register_id, order)));
-                }
-                Change::Put(publisher) => drop(lost.remove(&publisher.register_id)),
-            }
-        }
-        if lost.is_empty() || self.interests.version(service) != Some(from) {
-            return;
-        }
-        for (register_id, order) in lost {
-            let removal = order.least_forbidding();
-            cluster.removed.bury(now, service, register_id, removal);
-        }
-    }
-
-    /// The list of this service is about to be another.
-    pub(super) fn note_missing_from(
-        &mut self,
-        now: Instant,
-        service: &DataInfoId,
-        next: &[Arc<Publisher>],
-    ) {
-        if let Some(cluster) = &mut self.cluster
-            && let Some(listed) = self.interests.listed(service)
-        {
-            cluster.departed.on_list(now, service, listed, next);
-        }
-    }
-}
 
 impl Departed {
     pub(super) fn new(seed: Seed) -> Self {
         Self(Tombstones::new(seed))
     }
 
-    fn on_list(
+    pub(super) fn on_list(
         &mut self,
         now: Instant,
         service: &DataInfoId,
@@ -122,7 +65,7 @@ impl Departed {
         self.0.bytes()
     }
 
-    fn note(&mut self, now: Instant, service: &DataInfoId, publisher: &Publisher) {
+    pub(super) fn note(&mut self, now: Instant, service: &DataInfoId, publisher: &Publisher) {
         // Most never had a lower version. And the client of one that was awaited may count from one again.
         if publisher.order.version <= 1 || publisher.awaits_client() {
             return;
@@ -142,6 +85,7 @@ mod tests {
     use crate::data::journal::record::samples::{self, Random};
     use crate::limits;
     use crate::model::publisher::Holder;
+    use crate::model::version::DatumVersion;
 
     fn publisher(id: &str, version: i64) -> Arc<Publisher> {
         let mut publisher = samples::publisher(&mut Random(1), 1, 10);

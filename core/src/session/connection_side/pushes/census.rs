@@ -1,6 +1,6 @@
 //! How many subscribers and configurators there are, kept while they come and go, so that nobody has to count them.
 
-use crate::session::lane::Slice;
+use crate::query::topic::Slice;
 
 /// Everybody who sits in a group of one core.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -11,7 +11,9 @@ use crate::machine::Instant;
 use crate::model::names::{DataInfoId, RegisterId};
 use crate::model::publisher::Publisher;
 
-use super::{Tally, Waiting};
+use crate::session::lane::Tally;
+
+use super::Waiting;
 
 /// A change the owner has not confirmed.
 #[derive(Debug)]
@@ -125,9 +127,10 @@ impl Changes {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        match self.sent.is_empty() {
-            true => self.deadlines.front().map(|&(at, _)| at),
-            false => Some(Instant::default()),
+        if self.sent.is_empty() {
+            self.deadlines.front().map(|&(at, _)| at)
+        } else {
+            Some(Instant::default())
         }
     }
 

@@ -6,7 +6,7 @@ use ahash::RandomState;
 use hashbrown::HashTable;
 
 use crate::model::names::DataInfoId;
-use crate::session::index::{ConnectionIndex, GroupIndex};
+use crate::session::connection_side::index::{ConnectionIndex, GroupIndex};
 use crate::support::tables::Seed;
 
 /// They lie in so many tables, which grow one by one: twenty million moved at once would hold the core up for a third of a second.

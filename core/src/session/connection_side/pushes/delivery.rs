@@ -5,93 +5,15 @@ use std::time::Duration;
 
 use crate::limits;
 use crate::machine::{Instant, Now};
-use crate::session::connections::Connections;
-use crate::session::in_flight::{InFlight, Sending, Unacknowledged};
-use crate::session::index::{ConnectionIndex, GroupIndex, Index};
+use crate::session::connection_side::connections::Connections;
+use crate::session::connection_side::in_flight::{InFlight, Sending, Unacknowledged};
+use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, Index};
 use crate::stats::Stats;
 
-use super::agenda::Looked;
+use super::Pushes;
 use super::retry::Alarm;
-use super::{Need, Pushes};
 
 impl Pushes {
-    /// Pushes to a group what it is due, if nothing keeps that up.
-    pub(super) fn push_if_due(
-        &mut self,
-        now: Instant,
-        connections: &mut Connections,
-        index: GroupIndex,
-        stats: &mut Stats,
-        needs: &mut Vec<Need>,
-    ) -> Looked {
-        let group = &mut self.groups[index.place()];
-        let connection = connections.at(group.connection);
-        let topic = &mut self.topics[group.topic.place()];
-        let Some(version) = topic.version else {
-            return Looked::Done;
-        };
-        if connection.blocked || group.retry_at > now {
-            return Looked::Done;
-        }
-        let Some(is_change) = group.due(version) else {
-            return Looked::Done;
-        };
-        if self.stopped {
-            stats.pushes_withheld += 1;
-            topic.has_withheld = true;
-            return Looked::Done;
-        }
-        if topic.body.is_none() {
-            return Looked::NoBody;
-        }
-        if self.in_flight.is_full() {
-            group.retry_at = now + limits::PUSH_RETRY_MIN;
-            self.alarms
-                .push(Reverse((now + limits::PUSH_RETRY_MIN, Alarm::Retry(index))));
-            return Looked::Done;
-        }
-        let sending = Sending {
-            connection: group.connection,
-            group: index,
-            version,
-            is_change,
-            due_since: if is_change { topic.changed_at } else { now },
-        };
-        self.send(connections, sending, stats, needs);
-        Looked::Done
-    }
-
-    /// Puts a push on its way.
-    fn send(
-        &mut self,
-        connections: &mut Connections,
-        sending: Sending,
-        stats: &mut Stats,
-        needs: &mut Vec<Need>,
-    ) {
-        let Sending {
-            group: index,
-            version,
-            is_change,
-            ..
-        } = sending;
-        let group = &mut self.groups[index.place()];
-        let connection = connections.at(group.connection);
-        let listed = &mut connection.unacknowledged;
-        let request_id = self.in_flight.insert(sending, listed, &mut group.pushes);
-        group.carry(request_id, is_change);
-        self.topics[group.topic.place()].in_flight += 1;
-        stats.pushes_retried += u64::from(group.failures > 0);
-        stats.pushes_sent += 1;
-        needs.push(Need::Push {
-            connect_id: connection.connect_id,
-            request_id,
-        });
-        if !is_change && group.due(version).is_some() {
-            self.enqueue(index);
-        }
-    }
-
     /// A client answered a push.
     pub(in crate::session) fn on_acknowledged(
         &mut self,

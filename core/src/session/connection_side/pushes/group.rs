@@ -5,8 +5,8 @@ use smallvec::SmallVec;
 use crate::machine::Instant;
 use crate::model::names::{Name, RegisterId, Scope};
 use crate::model::version::DatumVersion;
-use crate::session::chain::{Chain, Link, Linked};
-use crate::session::index::{ConnectionIndex, GroupIndex, PushIndex, TopicIndex};
+use crate::session::connection_side::chain::{Chain, Link, Linked};
+use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, PushIndex, TopicIndex};
 
 use super::seats::Seat;
 use super::subscriber::Subscriber;

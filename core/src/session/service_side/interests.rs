@@ -6,7 +6,7 @@
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::{Range, RangeInclusive};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,9 +26,9 @@ use crate::protocol::sofa::packed;
 use crate::stats::Stats;
 use crate::support::tables::{Seed, Table};
 
-use super::Rules;
-use super::lane::Slice;
 use super::roster::Roster;
+use crate::query::topic::Slice;
+use crate::session::options::Rules;
 use view::View;
 
 /// One service as the subscribers of this node see it.
@@ -249,10 +249,8 @@ impl Interests {
         &mut self,
         now: Instant,
         data_info_id: DataInfoId,
-        Range {
-            start: from,
-            end: to,
-        }: Range<DatumVersion>,
+        from: DatumVersion,
+        to: DatumVersion,
         changes: &[Change],
         needs: &mut Vec<Need>,
     ) {
@@ -336,25 +334,6 @@ impl Interests {
     ) {
         let meant: Vec<_> = self.roster.within(places).cloned().collect();
         for data_info_id in meant {
-            self.ask_owner(now, data_info_id, needs);
-        }
-    }
-
-    /// Asks the owners of everything watched whether it is the newest: finds what a lost notice hid.
-    pub(super) fn compare(
-        &mut self,
-        now: Instant,
-        is_remote: impl Fn(&DataInfoId) -> bool,
-        needs: &mut Vec<Need>,
-    ) {
-        let mut remote: Vec<_> = self
-            .watched
-            .iter()
-            .filter(|&(id, watched)| !watched.asked_owner && is_remote(id))
-            .map(|(id, _)| id.clone())
-            .collect();
-        remote.sort_unstable();
-        for data_info_id in remote {
             self.ask_owner(now, data_info_id, needs);
         }
     }

@@ -22,9 +22,9 @@ use crate::model::publisher::{Holder, Order, Publisher};
 use crate::stats::Stats;
 use crate::support::tables::Seed;
 
-use super::lane::{Asked, Denied, Tally};
-use super::refusal::Refusal;
-use super::{EndedBy, Rules};
+use crate::session::lane::{Asked, Denied, EndedBy, Tally};
+use crate::session::options::Rules;
+use crate::session::refusal::Refusal;
 pub(super) use ledger::{LOOKED_AT, Publish};
 use ledger::{Ledger, Noted, Withdrawn};
 use service::Service;
@@ -40,6 +40,15 @@ pub(super) struct Waiting {
 }
 
 impl Waiting {
+    pub(super) fn new(asked: Asked, register_id: RegisterId, version: i64) -> Self {
+        Self {
+            asked,
+            register_id,
+            version,
+            tally: Tally::Same,
+        }
+    }
+
     fn taken(self) -> Need {
         let outcome = Ok(self.tally);
         Need::Answer {
@@ -162,19 +171,23 @@ impl Registrations {
         self.ledger.look_at(publishes);
     }
 
-    /// A client publishes.
+    /// Records a publish. Returns the token to send it to the owner with, or `None` if it is refused
+    /// or stale.
     pub(super) fn register(
         &mut self,
         mut waiting: Waiting,
-        mut data_info_id: DataInfoId,
-        publisher: Arc<Publisher>,
+        data_info_id: &mut DataInfoId,
+        publisher: &Arc<Publisher>,
         stats: &mut Stats,
         needs: &mut Vec<Need>,
-    ) {
+    ) -> Option<Token> {
         let token = self.changes.next_token();
-        let noted = match self.ledger.declare(&mut data_info_id, &publisher, token) {
+        let noted = match self.ledger.declare(data_info_id, publisher, token) {
             Ok(noted) => noted,
-            Err(refusal) => return needs.push(waiting.refused(data_info_id, refusal)),
+            Err(refusal) => {
+                needs.push(waiting.refused(data_info_id.clone(), refusal));
+                return None;
+            }
         };
         let Noted {
             stands,
@@ -184,14 +197,14 @@ impl Registrations {
         waiting.tally = tally;
         if !stands {
             stats.registrations_stale += 1;
-            let standing = self.ledger.find(&data_info_id, &publisher.register_id);
+            let standing = self.ledger.find(data_info_id, &publisher.register_id);
             // What stands in its place may be on its way to the owner, and nobody waits for that any more.
             let told = standing.and_then(|it| self.changes.find(it.told));
             match told.filter(|change| change.waiting.is_none()) {
                 Some(change) => change.waiting = Some(waiting),
                 None => needs.push(waiting.taken()),
             }
-            return;
+            return None;
         }
         let former = former.map(|(former, told)| {
             if let Some(before) = self.changes.find(told) {
@@ -202,16 +215,12 @@ impl Registrations {
         let register_id = publisher.register_id.clone();
         self.changes.await_done(
             token,
-            &data_info_id,
+            data_info_id,
             register_id,
             Change::Put(former),
             Some(waiting),
         );
-        needs.push(Need::Tell(ToData::Put {
-            data_info_id,
-            publisher,
-            token,
-        }));
+        Some(token)
     }
 
     /// A client takes a publisher back, whoever holds it, if its word is the newest.
@@ -231,15 +240,14 @@ impl Registrations {
             let publisher = &standing.publisher;
             publisher.holder == holder || publisher.order.on_session() <= order.on_session()
         });
-        match is_newest {
-            true => self.ledger.strike_out(&data_info_id, &register_id),
+        if is_newest {
+            self.ledger.strike_out(&data_info_id, &register_id);
+        } else {
             // A newer connection's stands; that of this one goes.
-            false => {
-                self.ledger
-                    .withdraw(connect_id, &data_info_id, &register_id);
-                self.ledger
-                    .forget_declared(connect_id, &data_info_id, &register_id);
-            }
+            self.ledger
+                .withdraw(connect_id, &data_info_id, &register_id);
+            self.ledger
+                .forget_declared(connect_id, &data_info_id, &register_id);
         }
         if self.ledger.count_declared(connect_id) < declared {
             waiting.tally = Tally::Removed;
@@ -357,9 +365,10 @@ impl Registrations {
             // All it declared stays: which of a client's connections is the later cannot be told for certain.
             // Bounded by the publishers that are kept: only who has some is awaited.
             EndedBy::Us => {
-                let grace = match connect_id.is_foreign() {
-                    true => self.grace.max(limits::NACOS_GRACE_MIN),
-                    false => self.grace,
+                let grace = if connect_id.is_foreign() {
+                    self.grace.max(limits::NACOS_GRACE_MIN)
+                } else {
+                    self.grace
                 };
                 let ends_at = now + grace;
                 let place = self.graces.partition_point(|&(at, _)| at <= ends_at);

@@ -3,14 +3,13 @@
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::{DataInfoId, Name, RegisterId, Scope};
-use crate::session::connections::Connections;
-use crate::session::index::{ConnectionIndex, GroupIndex, Index, TopicIndex};
-use crate::session::lane::Slice;
+use crate::query::topic::{Slice, TopicKey};
+use crate::session::connection_side::connections::Connections;
+use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, Index, TopicIndex};
 use crate::session::request::Declared;
 
 use super::group::Group;
 use super::subscriber::Subscriber;
-use super::topic::TopicKey;
 use super::{Need, Pushes};
 
 /// Where a subscriber sits: with all others of its connection that get the same bytes.
@@ -78,9 +77,10 @@ impl Pushes {
         let weight = subscriber.weight(&seat.zone);
         let freed = former.map_or(0, |(group, place)| self.weight_at(group, place));
         // Whom an operator has be shown nothing must not lose its seat by that.
-        let needed = match seat.key.slice == Slice::Nothing || self.has_topic(&seat.key) {
-            true => weight,
-            false => weight + seat.key.weight(),
+        let needed = if seat.key.slice == Slice::Nothing || self.has_topic(&seat.key) {
+            weight
+        } else {
+            weight + seat.key.weight()
         };
         if needed > freed && !self.share.has_room(needed - freed) {
             let limit = self.share.limit();

@@ -24,17 +24,19 @@ use std::rc::Rc;
 use bytes::Bytes;
 use slab::Slab;
 
+use crate::limits;
 use crate::machine::{Instant, Now};
-use crate::model::names::{ConnectId, Name, Scope};
+use crate::model::names::{ConnectId, Name};
 use crate::model::version::DatumVersion;
+use crate::query::topic::Slice;
 use crate::stats::Stats;
 use crate::support::budget::Share;
 use crate::support::tables::{Seed, Table};
 
+pub use crate::query::topic::TopicKey;
 pub use body::Body;
 pub use frame::{BarePush, Written};
 pub use subscriber::Subscriber;
-pub use topic::TopicKey;
 
 use census::Census;
 use firsts::Firsts;
@@ -45,14 +47,13 @@ use topic::Topic;
 
 use super::chain::Chain;
 use super::connections::Connections;
-use super::in_flight::InFlights;
+use super::in_flight::{InFlights, Sending};
 use super::index::{ConnectionIndex, GroupIndex, Index, TopicIndex};
-use super::lane::Slice;
 use super::pages::Pages;
 
 /// What the table of contents has to do for the pushes.
 #[derive(Debug)]
-pub(super) enum Need {
+pub(in crate::session) enum Need {
     /// Write this push to this connection.
     Push {
         connect_id: ConnectId,
@@ -64,6 +65,15 @@ pub(super) enum Need {
     Unwatch(TopicKey),
     /// The body was let go and is needed again.
     Body(TopicKey),
+}
+
+/// What became of the look at a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Looked {
+    /// The group was pushed to, or needs nothing for now.
+    Done,
+    /// A push is due for which there is no body.
+    NoBody,
 }
 
 /// All subscribers of one core.
@@ -154,23 +164,19 @@ impl Pushes {
         self.share.used()
     }
 
-    /// Everybody in these groups, and where they sit.
-    pub(super) fn contents(
-        &self,
-        groups: &[GroupIndex],
-    ) -> Vec<(TopicKey, Scope, Name, Vec<Subscriber>)> {
-        let groups = groups.iter().map(|group| &self.groups[group.place()]);
-        groups
-            .map(|group| {
-                let key = self.topics[group.topic.place()].key.clone();
-                (
-                    key,
-                    group.scope,
-                    Name::clone(&group.zone),
-                    group.subscribers.to_vec(),
-                )
-            })
-            .collect()
+    /// The key and the subscribers of each of these groups.
+    pub(super) fn contents(&self, groups: &[GroupIndex]) -> Vec<(Seat, Vec<Subscriber>)> {
+        let content = |index: &GroupIndex| {
+            let group = &self.groups[index.place()];
+            let key = Seat {
+                connection: group.connection,
+                key: self.topics[group.topic.place()].key.clone(),
+                scope: group.scope,
+                zone: Name::clone(&group.zone),
+            };
+            (key, group.subscribers.to_vec())
+        };
+        groups.iter().map(content).collect()
     }
 
     pub(super) fn has_topic(&self, key: &TopicKey) -> bool {
@@ -295,6 +301,150 @@ impl Pushes {
     ) {
         self.ring_alarms(now.monotonic, connections, stats);
         self.work_off(now.monotonic, connections, stats, needs);
+    }
+
+    /// Hands out one slice of pushes; the rest follows after others had their turn.
+    fn work_off(
+        &mut self,
+        now: Instant,
+        connections: &mut Connections,
+        stats: &mut Stats,
+        needs: &mut Vec<Need>,
+    ) {
+        let mut left = limits::FANOUT_SLICE;
+        while left > 0
+            && let Some(topic) = self.agenda.pop(&mut self.topics)
+        {
+            let most = left.min(limits::TOPIC_TURN);
+            let looks = self.take_turn(now, connections, topic, most, stats, needs);
+            left = left.saturating_sub(looks);
+            let it = &mut self.topics[topic.place()];
+            it.drop_idle_body();
+            self.call(topic);
+        }
+    }
+
+    /// Looks at so many groups of a topic at most, and tells at how many. A push of a long list counts as many looks.
+    fn take_turn(
+        &mut self,
+        now: Instant,
+        connections: &mut Connections,
+        topic: TopicIndex,
+        most: usize,
+        stats: &mut Stats,
+        needs: &mut Vec<Need>,
+    ) -> usize {
+        let mut looks = 0;
+        while looks < most {
+            let Some(group) = self.next_group(topic) else {
+                return looks.max(1);
+            };
+            let pushes = needs.len();
+            looks += 1;
+            let looked = self.push_if_due(now, connections, group, stats, needs);
+            if looked == Looked::NoBody {
+                let it = &mut self.topics[topic.place()];
+                it.ready.push(&mut self.groups, group);
+                it.wants_body = true;
+                needs.push(Need::Body(it.key.clone()));
+                return looks;
+            }
+            if needs.len() > pushes {
+                looks += self.topics[topic.place()].body_len() / limits::PUSH_LOOK_BYTES;
+            }
+        }
+        looks
+    }
+
+    /// Groups that wait by themselves and groups of the fan-out come by turns: neither wait for all of the others.
+    fn next_group(&mut self, topic: TopicIndex) -> Option<GroupIndex> {
+        let it = &mut self.topics[topic.place()];
+        it.fanout_is_next = !it.fanout_is_next;
+        if !it.fanout_is_next
+            && let Some(group) = it.next_of_fanout()
+        {
+            return Some(group);
+        }
+        it.ready
+            .pop(&mut self.groups)
+            .or_else(|| it.next_of_fanout())
+    }
+
+    /// Pushes to a group what it is due, if nothing keeps that up.
+    fn push_if_due(
+        &mut self,
+        now: Instant,
+        connections: &mut Connections,
+        index: GroupIndex,
+        stats: &mut Stats,
+        needs: &mut Vec<Need>,
+    ) -> Looked {
+        let group = &mut self.groups[index.place()];
+        let connection = connections.at(group.connection);
+        let topic = &mut self.topics[group.topic.place()];
+        let Some(version) = topic.version else {
+            return Looked::Done;
+        };
+        if connection.blocked || group.retry_at > now {
+            return Looked::Done;
+        }
+        let Some(is_change) = group.due(version) else {
+            return Looked::Done;
+        };
+        if self.stopped {
+            stats.pushes_withheld += 1;
+            topic.has_withheld = true;
+            return Looked::Done;
+        }
+        if topic.body.is_none() {
+            return Looked::NoBody;
+        }
+        if self.in_flight.is_full() {
+            group.retry_at = now + limits::PUSH_RETRY_MIN;
+            self.alarms
+                .push(Reverse((now + limits::PUSH_RETRY_MIN, Alarm::Retry(index))));
+            return Looked::Done;
+        }
+        let sending = Sending {
+            connection: group.connection,
+            group: index,
+            version,
+            is_change,
+            due_since: if is_change { topic.changed_at } else { now },
+        };
+        self.send(connections, sending, stats, needs);
+        Looked::Done
+    }
+
+    /// Puts a push on its way.
+    fn send(
+        &mut self,
+        connections: &mut Connections,
+        sending: Sending,
+        stats: &mut Stats,
+        needs: &mut Vec<Need>,
+    ) {
+        let Sending {
+            group: index,
+            version,
+            is_change,
+            ..
+        } = sending;
+        let group = &mut self.groups[index.place()];
+        let connection = connections.at(group.connection);
+        let listed = &mut connection.unacknowledged;
+        let request_id = self.in_flight.insert(sending, listed, &mut group.pushes);
+        group.carry(request_id, is_change);
+        self.topics[group.topic.place()].in_flight += 1;
+        stats.pushes_retried += u64::from(group.failures > 0);
+        stats.pushes_sent += 1;
+        needs.push(Need::Push {
+            connect_id: connection.connect_id,
+            request_id,
+        });
+        if !is_change && group.due(version).is_some() {
+            self.enqueue(index);
+        }
     }
 
     fn add_topic(&mut self, key: TopicKey, needs: &mut Vec<Need>) -> TopicIndex {

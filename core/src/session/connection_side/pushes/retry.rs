@@ -6,9 +6,9 @@ use std::time::Duration;
 use crate::limits;
 use crate::machine::Instant;
 use crate::model::names::ConnectId;
-use crate::session::connections::Connections;
-use crate::session::in_flight::Sending;
-use crate::session::index::{ConnectionIndex, GroupIndex, Index};
+use crate::session::connection_side::connections::Connections;
+use crate::session::connection_side::in_flight::Sending;
+use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, Index};
 use crate::stats::Stats;
 
 use super::Pushes;
@@ -121,8 +121,8 @@ mod tests {
     use crate::machine::Now;
     use crate::model::names::{CoreId, DataInfoId, Name, RegisterId, Scope};
     use crate::model::version::DatumVersion;
-    use crate::session::lane::Slice;
-    use crate::session::pushes::{Need, Seat, Subscriber, TopicKey};
+    use crate::query::topic::Slice;
+    use crate::session::connection_side::pushes::{Need, Seat, Subscriber, TopicKey};
     use crate::support::budget::Share;
     use crate::support::tables::Seed;
 

@@ -1,0 +1,612 @@
+//! The connection side of a session: the connections of this core, their subscribers and pushes.
+//!
+//! This side never calls the service side. It returns the messages for home cores to the router,
+//! and receives their replies in [`ConnectionSide::on_message`].
+
+mod chain;
+pub mod connections;
+mod credits;
+mod in_flight;
+mod index;
+mod pages;
+pub mod pushes;
+pub mod questions;
+mod subscriptions;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use crate::limits;
+use crate::machine::{Instant, Now};
+use crate::meta::Side;
+use crate::meta::centers::Center;
+use crate::model::clients::Clients;
+use crate::model::memory;
+use crate::model::names::{ConnectId, CoreId, DataInfoId, Name};
+use crate::model::publisher::{Order, Publisher};
+use crate::model::version::DatumVersion;
+use crate::protocol::sofa::Boxes;
+use crate::query::topic::{Slice, TopicKey};
+use crate::stats::Stats;
+use crate::support::tables::Seed;
+
+use super::answer::{Answer, Kind};
+use super::context::SessionContext;
+use super::event::Effect;
+use super::lane::{Asked, Denied, Tally, ToHome, ToSocket};
+use super::options::Rules;
+use super::place::Place;
+use super::refusal::{Refusal, Refused};
+use super::request::Declared;
+use connections::{Connection, Connections};
+use credits::Credits;
+use index::ConnectionIndex;
+use pushes::{BarePush, Need, Pushes, Written};
+use questions::ConnectionQueries;
+use subscriptions::SubscriptionHandler;
+pub(super) use subscriptions::SubscriptionRequest;
+
+/// A message and the home core that the router must deliver it to.
+pub(super) struct HomeMessage {
+    pub(super) home: CoreId,
+    pub(super) message: ToHome,
+}
+
+/// The state of the connections whose sockets are on this core.
+#[derive(Debug)]
+pub(super) struct ConnectionSide {
+    connections: Connections,
+    pushes: Pushes,
+    credits: Credits,
+    /// The other data centers that subscribers see, in the order in which they are reported.
+    centers: Vec<Name>,
+    /// Clients that were blocked and may subscribe again. They may still hold an empty list.
+    unblocked: Clients,
+    is_draining: bool,
+    /// Queued by `pushes`, and drained by the router before the event ends.
+    pub(super) actions: Vec<Need>,
+}
+
+impl ConnectionSide {
+    pub(super) fn new(cores: u16, seed: Seed, options: &Rules) -> Self {
+        Self {
+            connections: Connections::default(),
+            pushes: Pushes::new(
+                seed,
+                Name::clone(&options.data_center),
+                options.memory.share(),
+            ),
+            credits: Credits::new(cores),
+            centers: Vec::new(),
+            unblocked: Clients::default(),
+            is_draining: false,
+            actions: Vec::new(),
+        }
+    }
+
+    pub(super) fn subscriptions(&mut self) -> SubscriptionHandler<'_> {
+        SubscriptionHandler {
+            connections: &mut self.connections,
+            pushes: &mut self.pushes,
+            centers: &self.centers,
+            actions: &mut self.actions,
+        }
+    }
+
+    pub(super) fn queries(&self) -> ConnectionQueries<'_> {
+        ConnectionQueries {
+            connections: &self.connections,
+            pushes: &self.pushes,
+        }
+    }
+
+    pub(super) fn connection(&self, connect_id: ConnectId) -> Option<&Connection> {
+        Some(self.connections.peek(self.connections.place(connect_id)?))
+    }
+
+    pub(super) fn connections_of(&self, clients: &Clients) -> impl Iterator<Item = &Connection> {
+        self.connections.of_clients(clients)
+    }
+
+    pub(super) fn open(
+        &mut self,
+        now: Now,
+        connect_id: ConnectId,
+        stamp: u64,
+        peer: SocketAddr,
+        local: SocketAddr,
+    ) {
+        self.connections
+            .open(now.wall_ms, connect_id, stamp, peer, local);
+    }
+
+    /// Removes a connection with its subscribers and pushes.
+    pub(super) fn close(&mut self, connect_id: ConnectId, stats: &mut Stats) -> Option<Connection> {
+        let index = self.connections.place(connect_id)?;
+        let connection = self.connections.close(connect_id)?;
+        self.pushes.forget(
+            index,
+            &connection.groups,
+            &connection.unacknowledged,
+            stats,
+            &mut self.actions,
+        );
+        Some(connection)
+    }
+
+    /// Finds the connection of a request, and records its framing for later pushes.
+    pub(super) fn begin_request(&mut self, origin: Asked) -> Option<ConnectionIndex> {
+        let index = self.connections.place(origin.connect_id)?;
+        self.connections.at(index).speaks = Some(origin.reply_to);
+        Some(index)
+    }
+
+    /// Builds the publisher record for the home core. Returns the response instead if the request
+    /// ends here.
+    #[inline]
+    pub(super) fn on_publish(
+        &mut self,
+        now: Now,
+        context: &mut SessionContext,
+        index: ConnectionIndex,
+        mut origin: Asked,
+        declared: Declared,
+        boxes: Boxes,
+    ) -> Result<HomeMessage, Answer> {
+        context.stats.requests_publish += 1;
+        let home = context.identity.home(&declared.data_info_id);
+        let connection = self.connections.at(index);
+        // Also for a blocked client: the application identifies it when it is enabled again.
+        connection.remember_app(&declared.app);
+        connection.remember_zone(&declared.zone);
+        if !context.is_allowed(Side::Publisher, connection.peer.ip(), &declared.app) {
+            return Err(Answer::registered(
+                Kind::Publisher,
+                declared.register_id,
+                declared.version,
+            ));
+        }
+        if boxes.bytes().len() > limits::PUBLISHER_BYTES_MAX {
+            let bytes_max = limits::PUBLISHER_BYTES_MAX;
+            let denied = Denied {
+                data_info_id: declared.data_info_id,
+                refusal: Refusal::LongerThanAnyList { bytes_max },
+            };
+            let refused =
+                self.describe(origin.connect_id, Kind::Publisher, declared.version, denied);
+            return Err(Answer::refused(refused, &mut context.stats));
+        }
+        connection.remember_home(home);
+        origin.credit += u16::try_from(boxes.bytes().len() / limits::CREDIT_BYTES).unwrap_or(0);
+        let publisher = Arc::new(Publisher {
+            order: precedence(&declared, connection.stamp),
+            register_id: declared.register_id,
+            holder: context.holder(origin.connect_id),
+            zone: declared.zone,
+            app: declared.app,
+            address: connection.peer.into(),
+            registered_ms: now.wall_ms,
+            boxes,
+        });
+        let message = ToHome::Register {
+            asked: origin,
+            data_info_id: declared.data_info_id,
+            publisher,
+        };
+        Ok(self.charge(context, home, origin.credit, message))
+    }
+
+    pub(super) fn on_unpublish(
+        &mut self,
+        context: &mut SessionContext,
+        index: ConnectionIndex,
+        origin: Asked,
+        declared: Declared,
+    ) -> HomeMessage {
+        context.stats.requests_unpublish += 1;
+        let home = context.identity.home(&declared.data_info_id);
+        let message = ToHome::Unregister {
+            asked: origin,
+            order: precedence(&declared, self.connections.peek(index).stamp),
+            data_info_id: declared.data_info_id,
+            register_id: declared.register_id,
+        };
+        self.charge(context, home, origin.credit, message)
+    }
+
+    pub(super) fn on_withdraw(
+        &mut self,
+        context: &mut SessionContext,
+        origin: Asked,
+        declared: Declared,
+    ) -> HomeMessage {
+        context.stats.requests_unpublish += 1;
+        let home = context.identity.home(&declared.data_info_id);
+        let message = ToHome::Withdraw {
+            asked: origin,
+            data_info_id: declared.data_info_id,
+            register_id: declared.register_id,
+        };
+        self.charge(context, home, origin.credit, message)
+    }
+
+    /// Redirects the subscription of a blocked client to the empty list.
+    ///
+    /// An unblocked client accepts only a version above that of its empty list. For such a client,
+    /// returns the message that makes the home core raise the version of the service.
+    pub(super) fn apply_client_state(
+        &self,
+        context: &SessionContext,
+        request: &mut SubscriptionRequest,
+    ) -> Option<HomeMessage> {
+        if !request.registers {
+            return None;
+        }
+        let peer = self.connections.peek(request.group.connection).peer;
+        let (key, app) = (&mut request.group.key, &request.declared.app);
+        if key.slice != Slice::Config && !context.is_allowed(Side::Subscriber, peer.ip(), app) {
+            key.slice = Slice::Nothing;
+        }
+        if self.unblocked.are_none() || !self.unblocked.have(peer, app) || key.slice.is_local() {
+            return None;
+        }
+        let data_info_id = key.data_info_id.clone();
+        Some(HomeMessage {
+            home: context.identity.home(&data_info_id),
+            message: ToHome::LetBack { data_info_id },
+        })
+    }
+
+    /// Adds or removes a subscriber or configurator, and returns the response.
+    pub(super) fn on_subscription(
+        &mut self,
+        now: Now,
+        stats: &mut Stats,
+        request: SubscriptionRequest,
+    ) -> Answer {
+        let SubscriptionRequest {
+            group,
+            declared,
+            registers,
+        } = request;
+        let kind = if group.key.slice == Slice::Config {
+            Kind::Configurator
+        } else {
+            Kind::Subscriber
+        };
+        *match (kind, registers) {
+            (Kind::Configurator, true) => &mut stats.requests_configure,
+            (Kind::Configurator, false) => &mut stats.requests_unconfigure,
+            (_, true) => &mut stats.requests_subscribe,
+            (_, false) => &mut stats.requests_unsubscribe,
+        } += 1;
+        let (register_id, version) = (declared.register_id.clone(), declared.version);
+        let index = group.connection;
+        if !registers {
+            self.subscriptions().unsubscribe(group, &register_id);
+        } else if let Err(denied) = self.subscriptions().subscribe(now, group, declared) {
+            let connect_id = self.connections.peek(index).connect_id;
+            return Answer::refused(self.describe(connect_id, kind, version, denied), stats);
+        }
+        Answer::registered(kind, register_id, version)
+    }
+
+    /// Lists the data centers whose lists the client may use, the local one first. A blocked client
+    /// gets only the local one.
+    pub(super) fn on_sync_config(
+        &self,
+        context: &SessionContext,
+        index: ConnectionIndex,
+    ) -> Answer {
+        let client = self.connections.peek(index);
+        let app = client.app().map_or("", |app| app);
+        let others = self.centers.iter();
+        let others = others.filter(|_| context.is_allowed(Side::Subscriber, client.peer.ip(), app));
+        let local = std::iter::once(&context.options.data_center);
+        Answer::SyncConfig {
+            segments: local.chain(others).map(Name::clone).collect(),
+        }
+    }
+
+    /// Builds the request for the bodies of a topic that has its first subscriber.
+    pub(super) fn watch(&mut self, context: &SessionContext, key: TopicKey) -> HomeMessage {
+        let TopicKey {
+            data_info_id,
+            slice,
+        } = key;
+        let home = context.identity.home(&data_info_id);
+        self.charge(
+            context,
+            home,
+            1,
+            ToHome::Watch {
+                data_info_id,
+                slice,
+            },
+        )
+    }
+
+    /// Handles a message from the service side of the core `home`, which may be this core.
+    pub(super) fn on_message(
+        &mut self,
+        now: Now,
+        context: &mut SessionContext,
+        home: CoreId,
+        message: ToSocket,
+        out: &mut Vec<Effect>,
+    ) {
+        match message {
+            ToSocket::Registered {
+                asked: origin,
+                register_id,
+                version,
+                outcome,
+            } => {
+                if !context.is_local(home) {
+                    self.credits.refund(home, origin.credit.into());
+                }
+                let response = match outcome {
+                    Ok(change) => {
+                        self.count_publisher(origin.connect_id, change);
+                        Answer::registered(Kind::Publisher, register_id, version)
+                    }
+                    Err(denied) => {
+                        self.raise_stamp(origin.connect_id, &denied.refusal);
+                        let refused =
+                            self.describe(origin.connect_id, Kind::Publisher, version, *denied);
+                        Answer::refused(refused, &mut context.stats)
+                    }
+                };
+                out.push(Effect::respond(origin, response));
+            }
+            ToSocket::Body {
+                data_info_id,
+                slice,
+                version,
+                body,
+            } => {
+                let key = TopicKey {
+                    data_info_id,
+                    slice,
+                };
+                self.pushes.on_body(now.monotonic, &key, version, body);
+            }
+            ToSocket::TakenOff {
+                connect_id,
+                publishers,
+            } => {
+                if let Some(index) = self.connections.place(connect_id) {
+                    let count = &mut self.connections.at(index).publishers;
+                    *count = count.saturating_sub(publishers);
+                }
+            }
+            ToSocket::Credit(credit) => self.credits.refund(home, credit),
+        }
+    }
+
+    pub(super) fn write_push(
+        &mut self,
+        connect_id: ConnectId,
+        request_id: u32,
+        stats: &mut Stats,
+        out: &mut Vec<u8>,
+    ) -> Option<Written> {
+        let index = self.connections.place(connect_id)?;
+        let protocol = self.connections.at(index).speaks?.protocol;
+        match self.pushes.write(index, protocol, request_id, out) {
+            Ok(written) => written,
+            Err(_) => {
+                stats.pushes_too_long += 1;
+                self.pushes
+                    .take_back(&mut self.connections, index, request_id);
+                None
+            }
+        }
+    }
+
+    pub(super) fn push_content(
+        &mut self,
+        connect_id: ConnectId,
+        request_id: u32,
+    ) -> Option<BarePush> {
+        let index = self.connections.place(connect_id)?;
+        self.pushes.bare(index, request_id)
+    }
+
+    pub(super) fn pushed_version(
+        &mut self,
+        connect_id: ConnectId,
+        request_id: u32,
+    ) -> Option<(&DataInfoId, DatumVersion)> {
+        let index = self.connections.place(connect_id)?;
+        self.pushes.shown_by(index, request_id)
+    }
+
+    pub(super) fn on_sent(
+        &mut self,
+        now: Now,
+        connect_id: ConnectId,
+        request_id: u32,
+        stats: &mut Stats,
+    ) {
+        let connections = &mut self.connections;
+        if let Some(index) = connections.place(connect_id) {
+            self.pushes
+                .on_sent(now.monotonic, connections, index, request_id, stats);
+        }
+    }
+
+    pub(super) fn on_acknowledged(
+        &mut self,
+        now: Now,
+        connect_id: ConnectId,
+        request_id: u32,
+        delivered: bool,
+        stats: &mut Stats,
+    ) {
+        let connections = &mut self.connections;
+        if let Some(index) = connections.place(connect_id) {
+            self.pushes
+                .on_acknowledged(now, connections, index, request_id, delivered, stats);
+        }
+    }
+
+    pub(super) fn on_blocked(&mut self, connect_id: ConnectId, request_id: u32) {
+        if let Some(index) = self.connections.place(connect_id) {
+            self.pushes
+                .on_no_room(&mut self.connections, index, request_id);
+        }
+    }
+
+    pub(super) fn on_writable(&mut self, connect_id: ConnectId) {
+        if let Some(index) = self.connections.place(connect_id) {
+            self.pushes.on_writable(&mut self.connections, index);
+        }
+    }
+
+    pub(super) fn has_credit(
+        &self,
+        identity: &Place,
+        data_info_id: &DataInfoId,
+        ahead: usize,
+    ) -> bool {
+        // Nearly always every core has enough credit, which saves finding the home core.
+        if self.credits.exceed_everywhere(ahead) {
+            return true;
+        }
+        let home = identity.home(data_info_id);
+        home == identity.me.core || self.credits.exceed(home, ahead)
+    }
+
+    pub(super) fn park(&mut self, connect_id: ConnectId, home: CoreId) {
+        self.credits.park(&self.connections, connect_id, home);
+    }
+
+    pub(super) fn resume_parked(&mut self, out: &mut Vec<Effect>) {
+        self.credits.resume_parked(&self.connections, out);
+    }
+
+    pub(super) fn set_push_stopped(&mut self, is_stopped: bool) {
+        self.pushes.set_stopped(is_stopped);
+    }
+
+    /// Reads the other data centers from the operator settings.
+    pub(super) fn reload_centers(&mut self, context: &SessionContext) {
+        let names = Center::all(&context.meta).into_iter().map(|it| it.name);
+        // The lists of a center with the local name would replace the local lists.
+        self.centers = names
+            .filter(|name| *name != context.options.data_center)
+            .collect();
+    }
+
+    pub(super) fn remember_unblocked(&mut self, clients: Clients) {
+        if self.unblocked.count() + clients.count() > limits::CLIENTS_OFF_MAX {
+            // The clients that were unblocked earlier have long since reconnected.
+            self.unblocked = Clients::default();
+        }
+        self.unblocked.add(clients);
+    }
+
+    pub(super) fn drain(&mut self) {
+        self.is_draining = true;
+    }
+
+    pub(super) fn is_draining(&self) -> bool {
+        self.is_draining
+    }
+
+    pub(super) fn next_timeout(&self) -> Option<Instant> {
+        if self.credits.can_resume() {
+            return Some(Instant::default());
+        }
+        self.pushes.next_timeout()
+    }
+
+    pub(super) fn handle_timeout(&mut self, now: Now, stats: &mut Stats) {
+        self.pushes
+            .handle_timeout(now, &mut self.connections, stats, &mut self.actions);
+    }
+
+    /// Sets this side's gauges. The service side then adds its share to those that both have.
+    pub(super) fn set_gauges(&self, stats: &mut Stats) {
+        let counts = self.queries().counts();
+        stats.connections = counts.connections;
+        stats.connections_nacos = self.connections.foreign() as u64;
+        stats.connections_bolt = counts.connections - stats.connections_nacos;
+        stats.subscribers = counts.subscribers;
+        stats.configurators = counts.configurators;
+        stats.pushes_in_flight = self.pushes.unacknowledged() as u64;
+        stats.published_bytes = self.pushes.bytes() as u64;
+        stats.queue_parked_requests = self.credits.parked_count() as u64;
+        stats.queue_behind = self.pushes.behind() as u64;
+        stats.memory_subscribers =
+            (counts.subscribers + counts.configurators) * memory::SUBSCRIBER_BYTES as u64;
+        stats.memory_services = (self.pushes.topic_count() * memory::TOPIC_BYTES) as u64;
+        stats.memory_connections = counts.connections * size_of::<Connection>() as u64;
+    }
+
+    /// Addresses a message that holds credit until it is answered. `Session::admit` has checked that
+    /// there is some.
+    fn charge(
+        &mut self,
+        context: &SessionContext,
+        home: CoreId,
+        credit: u16,
+        message: ToHome,
+    ) -> HomeMessage {
+        if !context.is_local(home) {
+            self.credits.spend(home, credit);
+        }
+        HomeMessage { home, message }
+    }
+
+    /// Adds the details that the response and the log need to a rejection.
+    fn describe(
+        &self,
+        connect_id: ConnectId,
+        kind: Kind,
+        version: i64,
+        denied: Denied,
+    ) -> Box<Refused> {
+        let app = self.connection(connect_id).and_then(Connection::app);
+        let service = denied.data_info_id.to_string();
+        Refused::new(
+            kind,
+            version,
+            denied.refusal,
+            &service,
+            app.map_or("", |app| app),
+        )
+    }
+
+    /// Once a connection has learned of a removal, its requests rank after that removal, whatever
+    /// the clocks show.
+    fn raise_stamp(&mut self, connect_id: ConnectId, refusal: &Refusal) {
+        if let Refusal::Superseded { by } = refusal
+            && let Some(index) = self.connections.place(connect_id)
+        {
+            let stamp = &mut self.connections.at(index).stamp;
+            *stamp = (*stamp).max(by.stamp.saturating_add(1));
+        }
+    }
+
+    fn count_publisher(&mut self, connect_id: ConnectId, change: Tally) {
+        let Some(index) = self.connections.place(connect_id) else {
+            return;
+        };
+        let publishers = &mut self.connections.at(index).publishers;
+        *publishers = match change {
+            Tally::Added => *publishers + 1,
+            Tally::Same => *publishers,
+            Tally::Removed => publishers.saturating_sub(1),
+        };
+    }
+}
+
+fn precedence(declared: &Declared, stamp: u64) -> Order {
+    Order {
+        version: declared.version,
+        stamp,
+        timestamp: declared.timestamp,
+    }
+}

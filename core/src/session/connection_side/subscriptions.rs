@@ -1,0 +1,279 @@
+//! Adds, removes and redirects subscriptions.
+//!
+//! A subscriber of global scope has one extra subscription for each other data center, so that each
+//! center's list has its own versions. A blocked client is subscribed to an empty list.
+
+use bytes::Bytes;
+
+use crate::limits;
+use crate::machine::Now;
+use crate::meta::MetaState;
+use crate::model::clients::Clients;
+use crate::model::names::{DataInfoId, Name, RegisterId, Scope};
+use crate::model::version::DatumVersion;
+use crate::protocol::sofa::{received_config_data, received_data};
+use crate::query::topic::{Slice, TopicKey};
+use crate::session::lane::Denied;
+use crate::session::refusal::Refusal;
+use crate::session::request::Declared;
+
+use super::connections::{Connection, Connections};
+use super::index::ConnectionIndex;
+use super::pushes::{Joined, Need, Pushes, Seat, Subscriber};
+
+/// A request to start or end a subscription, in any protocol.
+pub(in crate::session) struct SubscriptionRequest {
+    pub(super) group: Seat,
+    pub(super) declared: Declared,
+    /// False ends the subscription.
+    pub(super) registers: bool,
+}
+
+impl SubscriptionRequest {
+    pub(in crate::session) fn new(
+        connection: ConnectionIndex,
+        declared: Declared,
+        slice: Slice,
+        scope: Scope,
+        registers: bool,
+    ) -> Self {
+        let group = Seat::new(connection, &declared, slice, scope);
+        Self {
+            group,
+            declared,
+            registers,
+        }
+    }
+}
+
+/// Borrows the parts of the connection side that subscriptions change.
+pub(in crate::session) struct SubscriptionHandler<'a> {
+    pub(super) connections: &'a mut Connections,
+    pub(super) pushes: &'a mut Pushes,
+    /// The other data centers.
+    pub(super) centers: &'a [Name],
+    pub(super) actions: &'a mut Vec<Need>,
+}
+
+impl SubscriptionHandler<'_> {
+    pub(super) fn subscribe(
+        &mut self,
+        now: Now,
+        group: Seat,
+        declared: Declared,
+    ) -> Result<(), Denied> {
+        let Declared {
+            data_info_id,
+            register_id,
+            version,
+            timestamp,
+            app,
+            ..
+        } = declared;
+        let denied = |refusal| {
+            Err(Denied {
+                data_info_id,
+                refusal,
+            })
+        };
+        let index = group.connection;
+        let is_known = self.pushes.has(&group, &register_id);
+        let connection = self.connections.at(index);
+        connection.remember_app(&app);
+        connection.remember_zone(&group.zone);
+        if !is_known && !connection.has_room_for_subscription() {
+            return denied(Refusal::TooManyRegistrations);
+        }
+        let topics = self.pushes.topic_count();
+        if topics >= limits::SERVICES_PER_CORE_MAX && !self.pushes.has_topic(&group.key) {
+            return denied(Refusal::TooManyServices);
+        }
+        let subscriber = Subscriber::new(register_id, version, timestamp, now.wall_ms, app);
+        match self.join_all_or_none(group, subscriber) {
+            Joined::First => self.connections.at(index).subscriptions += 1,
+            Joined::Again => {}
+            Joined::Full => return denied(Refusal::TooManyRegistrations),
+            Joined::NoMemory { limit } => return denied(Refusal::TooManyBytes { limit }),
+        }
+        Ok(())
+    }
+
+    /// Removes a subscriber, if it exists, from all data centers.
+    pub(super) fn unsubscribe(&mut self, group: Seat, register_id: &RegisterId) {
+        let index = group.connection;
+        self.leave_centers(&group, register_id);
+        if self.leave(group, register_id) {
+            self.connections.at(index).subscriptions -= 1;
+        }
+    }
+
+    /// Brings the subscriptions to other data centers in line with the current list of centers.
+    pub(in crate::session) fn follow_centers(&mut self) {
+        for index in self.indexes(self.connections.iter()) {
+            for (group, subscribers) in self.groups_of(index) {
+                let is_removed = group
+                    .key
+                    .slice
+                    .center()
+                    .is_some_and(|it| !self.centers.contains(it));
+                for subscriber in subscribers {
+                    if is_removed {
+                        self.leave(group.clone(), &subscriber.register_id);
+                    } else if sees_centers(&group) {
+                        self.join_missing_centers(&group, subscriber);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Redirects the subscribers of these clients to the empty list.
+    pub(in crate::session) fn block(&mut self, clients: &Clients) {
+        for index in self.indexes(self.connections.of_clients(clients)) {
+            let groups = self.groups_of(index).into_iter();
+            for (group, subscribers) in groups.filter(|(it, _)| !it.key.slice.is_local()) {
+                for mut subscriber in subscribers {
+                    self.leave(group.clone(), &subscriber.register_id);
+                    // Other centers need no empty list: `SyncConfig` stops naming them.
+                    if group.key.slice.center().is_none() {
+                        let mut empty = group.clone();
+                        empty.key.slice = Slice::Nothing;
+                        subscriber.forget_delivered();
+                        self.join(empty, subscriber);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Removes the subscribers and configurators of these clients.
+    pub(in crate::session) fn drop_clients(&mut self, clients: &Clients) {
+        for index in self.indexes(self.connections.of_clients(clients)) {
+            let peer = self.connections.peek(index).peer;
+            // Unsubscribing from the local center also leaves the others.
+            let groups = self.groups_of(index).into_iter();
+            for (group, subscribers) in groups.filter(|(it, _)| it.key.slice.center().is_none()) {
+                for subscriber in subscribers.iter().filter(|it| clients.have(peer, &it.app)) {
+                    self.unsubscribe(group.clone(), &subscriber.register_id);
+                }
+            }
+        }
+    }
+
+    /// Sets the list that blocked subscribers receive. Other subscribers are not affected: the real
+    /// list is raised above this version only when an unblocked client subscribes again.
+    pub(in crate::session) fn set_empty_body(
+        &mut self,
+        now: Now,
+        key: &TopicKey,
+        version: DatumVersion,
+    ) {
+        let body = received_data::encode_body(std::iter::empty::<(&str, std::iter::Empty<_>)>());
+        self.pushes
+            .on_body(now.monotonic, key, version, Bytes::from(body));
+    }
+
+    /// Sets the body that configurators receive to the current configuration value.
+    pub(in crate::session) fn set_config_body(
+        &mut self,
+        now: Now,
+        meta: &MetaState,
+        data_info_id: DataInfoId,
+    ) {
+        let provided = meta.provided(&data_info_id);
+        let version = provided.map_or(0, |provided| u64::try_from(provided.version).unwrap_or(0));
+        let value = provided.and_then(|provided| provided.value.as_deref());
+        let body = Bytes::from(received_config_data::encode_body(value));
+        let key = TopicKey {
+            data_info_id,
+            slice: Slice::Config,
+        };
+        self.pushes
+            .on_body(now.monotonic, &key, DatumVersion::new(version), body);
+    }
+
+    /// Joins the group, and one group for each other center that the subscriber sees. If any join is
+    /// refused, a new subscriber is left in none.
+    fn join_all_or_none(&mut self, group: Seat, subscriber: Subscriber) -> Joined {
+        if self.centers.is_empty() {
+            return self.join(group, subscriber);
+        }
+        let outcome = self.join_all(&group, &subscriber);
+        let is_refused = matches!(outcome, Joined::Full | Joined::NoMemory { .. });
+        if is_refused && !self.pushes.has(&group, &subscriber.register_id) {
+            self.leave_centers(&group, &subscriber.register_id);
+        }
+        outcome
+    }
+
+    fn join_all(&mut self, group: &Seat, subscriber: &Subscriber) -> Joined {
+        if sees_centers(group) {
+            for center in self.centers {
+                let outcome = self.join(in_center(group, center), subscriber.clone());
+                if let Joined::Full | Joined::NoMemory { .. } = outcome {
+                    return outcome;
+                }
+            }
+        } else {
+            self.leave_centers(group, &subscriber.register_id);
+        }
+        self.join(group.clone(), subscriber.clone())
+    }
+
+    fn join_missing_centers(&mut self, group: &Seat, mut subscriber: Subscriber) {
+        subscriber.forget_delivered();
+        for center in self.centers {
+            let remote = in_center(group, center);
+            if !self.pushes.has(&remote, &subscriber.register_id) {
+                self.join(remote, subscriber.clone());
+            }
+        }
+    }
+
+    fn leave_centers(&mut self, group: &Seat, register_id: &RegisterId) {
+        for center in self.centers {
+            self.leave(in_center(group, center), register_id);
+        }
+    }
+
+    fn join(&mut self, group: Seat, subscriber: Subscriber) -> Joined {
+        self.pushes
+            .join(self.connections, group, subscriber, self.actions)
+    }
+
+    fn leave(&mut self, group: Seat, register_id: &RegisterId) -> bool {
+        self.pushes
+            .leave(self.connections, group, register_id, self.actions)
+    }
+
+    fn groups_of(&self, index: ConnectionIndex) -> Vec<(Seat, Vec<Subscriber>)> {
+        self.pushes.contents(&self.connections.peek(index).groups)
+    }
+
+    fn indexes<'c>(
+        &self,
+        connections: impl Iterator<Item = &'c Connection>,
+    ) -> Vec<ConnectionIndex> {
+        connections
+            .filter_map(|it| self.connections.place(it.connect_id))
+            .collect()
+    }
+}
+
+/// Whether the group's subscribers also receive the lists of other data centers.
+fn sees_centers(group: &Seat) -> bool {
+    let sees_all_zones = matches!(group.key.slice, Slice::All | Slice::Packed(None));
+    group.scope == Scope::Global && sees_all_zones
+}
+
+/// The corresponding group for another data center.
+fn in_center(group: &Seat, center: &Name) -> Seat {
+    let key = TopicKey {
+        data_info_id: group.key.data_info_id.clone(),
+        slice: Slice::Center(Name::clone(center)),
+    };
+    Seat {
+        key,
+        ..group.clone()
+    }
+}

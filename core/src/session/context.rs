@@ -1,0 +1,50 @@
+//! The state that both sides of a session share: identity, settings and counters.
+
+use std::net::IpAddr;
+
+use crate::meta::{MetaState, Side};
+use crate::model::names::{ConnectId, CoreId};
+use crate::model::publisher::Holder;
+use crate::stats::Stats;
+
+use super::event::Effect;
+use super::lane::Lane;
+use super::options::Rules;
+use super::place::Place;
+
+/// Owned by the session, and lent to the side that handles an event.
+#[derive(Debug)]
+pub(super) struct SessionContext {
+    pub(super) identity: Place,
+    pub(super) options: Rules,
+    /// This core's replica of the operator settings.
+    pub(super) meta: MetaState,
+    pub(super) stats: Stats,
+}
+
+impl SessionContext {
+    /// Whether `core` is this core.
+    pub(super) fn is_local(&self, core: CoreId) -> bool {
+        core == self.identity.me.core
+    }
+
+    /// Whether the client is neither blacklisted nor disabled for this application.
+    pub(super) fn is_allowed(&self, side: Side, ip: IpAddr, app: &str) -> bool {
+        !self.meta.is_blacklisted(side, ip) && !self.meta.is_client_off(side, ip, app)
+    }
+
+    /// The cluster-wide identity of a connection to this node.
+    pub(super) fn holder(&self, connect_id: ConnectId) -> Holder {
+        Holder {
+            node: self.identity.me.node,
+            incarnation: self.identity.incarnation,
+            connect_id,
+        }
+    }
+
+    /// Sends a message to another core, and counts it.
+    pub(super) fn send_to_core(&mut self, core: CoreId, message: Lane, out: &mut Vec<Effect>) {
+        self.stats.mesh_messages += 1;
+        out.push(Effect::ToCore { core, message });
+    }
+}
