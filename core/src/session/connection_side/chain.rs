@@ -2,7 +2,7 @@
 
 use std::ops::IndexMut;
 
-use super::index::Index;
+use super::index::TableIndex;
 
 /// An entry that can wait in a chain.
 pub(super) trait Linked<I> {
@@ -52,7 +52,7 @@ impl<I> Default for Chain<I> {
     }
 }
 
-impl<I: Index> Chain<I> {
+impl<I: TableIndex> Chain<I> {
     pub(super) fn len(&self) -> usize {
         self.len as usize
     }
@@ -67,7 +67,7 @@ impl<I: Index> Chain<I> {
 
     /// Puts an entry at the end, unless it waits already.
     pub(super) fn push(&mut self, table: &mut impl IndexMut<usize, Output: Linked<I>>, index: I) {
-        let link = table[index.place()].link();
+        let link = table[index.position()].link();
         if link.waits {
             return;
         }
@@ -77,7 +77,7 @@ impl<I: Index> Chain<I> {
             behind: None,
         };
         match self.last.replace(index) {
-            Some(last) => table[last.place()].link().behind = Some(index),
+            Some(last) => table[last.position()].link().behind = Some(index),
             None => self.first = Some(index),
         }
         self.len += 1;
@@ -92,16 +92,16 @@ impl<I: Index> Chain<I> {
 
     /// Takes an entry out, if it waits.
     pub(super) fn remove(&mut self, table: &mut impl IndexMut<usize, Output: Linked<I>>, index: I) {
-        let link = std::mem::take(table[index.place()].link());
+        let link = std::mem::take(table[index.position()].link());
         if !link.waits {
             return;
         }
         match link.before {
-            Some(before) => table[before.place()].link().behind = link.behind,
+            Some(before) => table[before.position()].link().behind = link.behind,
             None => self.first = link.behind,
         }
         match link.behind {
-            Some(behind) => table[behind.place()].link().before = link.before,
+            Some(behind) => table[behind.position()].link().before = link.before,
             None => self.last = link.before,
         }
         self.len -= 1;
@@ -114,8 +114,8 @@ mod tests {
 
     use super::*;
 
-    impl Index for usize {
-        fn place(self) -> usize {
+    impl TableIndex for usize {
+        fn position(self) -> usize {
             self
         }
     }

@@ -9,7 +9,7 @@ use crate::model::clients::Clients;
 use crate::model::names::{Address, ConnectId, CoreId, Name};
 
 use super::in_flight::Unacknowledged;
-use super::index::{ConnectionIndex, GroupIndex, Index};
+use super::index::{ConnectionIndex, GroupIndex, TableIndex};
 use super::pages::Pages;
 use crate::session::answer::ReplyTo;
 
@@ -177,15 +177,15 @@ impl Connections {
     pub(super) fn place(&self, connect_id: ConnectId) -> Option<ConnectionIndex> {
         let slots = &self.by_slot[usize::from(connect_id.is_foreign())];
         let place = slots.get(place_of(connect_id)).copied().flatten()?;
-        (self.places[place.place()].connect_id == connect_id).then_some(place)
+        (self.places[place.position()].connect_id == connect_id).then_some(place)
     }
 
     pub(super) fn at(&mut self, index: ConnectionIndex) -> &mut Connection {
-        &mut self.places[index.place()]
+        &mut self.places[index.position()]
     }
 
     pub(super) fn peek(&self, index: ConnectionIndex) -> &Connection {
-        &self.places[index.place()]
+        &self.places[index.position()]
     }
 
     pub(super) fn close(&mut self, connect_id: ConnectId) -> Option<Connection> {
@@ -193,7 +193,7 @@ impl Connections {
         let (slots, slot) = self.slots(connect_id);
         slots[slot] = None;
         self.foreign -= usize::from(connect_id.is_foreign());
-        Some(self.places.remove(place.place()))
+        Some(self.places.remove(place.position()))
     }
 
     pub(super) fn len(&self) -> usize {

@@ -10,7 +10,7 @@ use crate::machine::Instant;
 use crate::model::version::DatumVersion;
 
 use super::chain::{Chain, Link, Linked};
-use super::index::{ConnectionIndex, GroupIndex, Index, PushIndex};
+use super::index::{ConnectionIndex, GroupIndex, PushIndex, TableIndex};
 
 /// Low bits of a request id: the place. What is left, below the sign, is its generation.
 const PLACE_BITS: u32 = 22;
@@ -136,7 +136,7 @@ impl InFlights {
 
     /// The first push of a group, by its request id.
     pub(super) fn first_of(&self, of_group: &Chain<PushIndex>) -> Option<u32> {
-        let place = of_group.first()?.place();
+        let place = of_group.first()?.position();
         Some(self.slots[place].generation << PLACE_BITS | narrow(place))
     }
 }

@@ -3,12 +3,12 @@
 use std::num::NonZeroU32;
 
 /// Names the entries of a table.
-pub(in crate::session) trait Index: Copy {
+pub(in crate::session) trait TableIndex: Copy {
     /// Where the table has it.
-    fn place(self) -> usize;
+    fn position(self) -> usize;
 }
 
-/// Declares the index of one table. It is one more than the place, so that an absent one takes no room of its own.
+/// Declares the index of one table. It is one more than the position, so that an absent one takes no room of its own.
 macro_rules! index {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
@@ -16,15 +16,15 @@ macro_rules! index {
         pub(in crate::session) struct $name(NonZeroU32);
 
         impl $name {
-            pub(in crate::session) fn of(place: usize) -> Self {
-                let number = u32::try_from(place + 1).ok().and_then(NonZeroU32::new);
+            pub(in crate::session) fn of(position: usize) -> Self {
+                let number = u32::try_from(position + 1).ok().and_then(NonZeroU32::new);
                 Self(number.expect("memory ends before this many entries"))
             }
 
         }
 
-        impl Index for $name {
-            fn place(self) -> usize {
+        impl TableIndex for $name {
+            fn position(self) -> usize {
                 self.0.get() as usize - 1
             }
         }
@@ -55,6 +55,9 @@ mod tests {
     #[test]
     fn an_absent_index_takes_no_room() {
         assert_eq!(size_of::<Option<GroupIndex>>(), size_of::<u32>());
-        assert_eq!([0, 7].map(|place| GroupIndex::of(place).place()), [0, 7]);
+        assert_eq!(
+            [0, 7].map(|position| GroupIndex::of(position).position()),
+            [0, 7]
+        );
     }
 }

@@ -48,7 +48,7 @@ use topic::Topic;
 use super::chain::Chain;
 use super::connections::Connections;
 use super::in_flight::{InFlights, Sending};
-use super::index::{ConnectionIndex, GroupIndex, Index, TopicIndex};
+use super::index::{ConnectionIndex, GroupIndex, TableIndex, TopicIndex};
 use super::pages::Pages;
 
 /// What the table of contents has to do for the pushes.
@@ -130,7 +130,7 @@ impl Pushes {
         start: u64,
     ) -> impl Iterator<Item = (u64, Option<(&TopicKey, &Group)>)> {
         self.groups.places_from(start).map(|(place, group)| {
-            let group = group.map(|group| (&self.topics[group.topic.place()].key, group));
+            let group = group.map(|group| (&self.topics[group.topic.position()].key, group));
             (place, group)
         })
     }
@@ -151,7 +151,7 @@ impl Pushes {
     /// How many clients subscribe to this part.
     pub(super) fn clients_of(&self, key: &TopicKey) -> usize {
         let topic = self.by_key.get(key);
-        topic.map_or(0, |topic| self.topics[topic.place()].groups.len())
+        topic.map_or(0, |topic| self.topics[topic.position()].groups.len())
     }
 
     /// How many sit here.
@@ -167,10 +167,10 @@ impl Pushes {
     /// The key and the subscribers of each of these groups.
     pub(super) fn contents(&self, groups: &[GroupIndex]) -> Vec<(Seat, Vec<Subscriber>)> {
         let content = |index: &GroupIndex| {
-            let group = &self.groups[index.place()];
+            let group = &self.groups[index.position()];
             let key = Seat {
                 connection: group.connection,
-                key: self.topics[group.topic.place()].key.clone(),
+                key: self.topics[group.topic.position()].key.clone(),
                 scope: group.scope,
                 zone: Name::clone(&group.zone),
             };
@@ -185,7 +185,7 @@ impl Pushes {
 
     /// The newest version heard of this part.
     pub(super) fn version(&self, key: &TopicKey) -> Option<DatumVersion> {
-        self.topics[self.by_key.get(key)?.place()].version
+        self.topics[self.by_key.get(key)?.position()].version
     }
 
     /// The highest version of a datum heard of.
@@ -234,7 +234,7 @@ impl Pushes {
         let Some(&index) = self.by_key.get(key) else {
             return;
         };
-        let topic = &mut self.topics[index.place()];
+        let topic = &mut self.topics[index.position()];
         if topic.version.is_some_and(|held| held > version) {
             return;
         }
@@ -318,7 +318,7 @@ impl Pushes {
             let most = left.min(limits::TOPIC_TURN);
             let looks = self.take_turn(now, connections, topic, most, stats, needs);
             left = left.saturating_sub(looks);
-            let it = &mut self.topics[topic.place()];
+            let it = &mut self.topics[topic.position()];
             it.drop_idle_body();
             self.call(topic);
         }
@@ -343,14 +343,14 @@ impl Pushes {
             looks += 1;
             let looked = self.push_if_due(now, connections, group, stats, needs);
             if looked == Looked::NoBody {
-                let it = &mut self.topics[topic.place()];
+                let it = &mut self.topics[topic.position()];
                 it.ready.push(&mut self.groups, group);
                 it.wants_body = true;
                 needs.push(Need::Body(it.key.clone()));
                 return looks;
             }
             if needs.len() > pushes {
-                looks += self.topics[topic.place()].body_len() / limits::PUSH_LOOK_BYTES;
+                looks += self.topics[topic.position()].body_len() / limits::PUSH_LOOK_BYTES;
             }
         }
         looks
@@ -358,7 +358,7 @@ impl Pushes {
 
     /// Groups that wait by themselves and groups of the fan-out come by turns: neither wait for all of the others.
     fn next_group(&mut self, topic: TopicIndex) -> Option<GroupIndex> {
-        let it = &mut self.topics[topic.place()];
+        let it = &mut self.topics[topic.position()];
         it.fanout_is_next = !it.fanout_is_next;
         if !it.fanout_is_next
             && let Some(group) = it.next_of_fanout()
@@ -379,9 +379,9 @@ impl Pushes {
         stats: &mut Stats,
         needs: &mut Vec<Need>,
     ) -> Looked {
-        let group = &mut self.groups[index.place()];
+        let group = &mut self.groups[index.position()];
         let connection = connections.at(group.connection);
-        let topic = &mut self.topics[group.topic.place()];
+        let topic = &mut self.topics[group.topic.position()];
         let Some(version) = topic.version else {
             return Looked::Done;
         };
@@ -430,12 +430,12 @@ impl Pushes {
             is_change,
             ..
         } = sending;
-        let group = &mut self.groups[index.place()];
+        let group = &mut self.groups[index.position()];
         let connection = connections.at(group.connection);
         let listed = &mut connection.unacknowledged;
         let request_id = self.in_flight.insert(sending, listed, &mut group.pushes);
         group.carry(request_id, is_change);
-        self.topics[group.topic.place()].in_flight += 1;
+        self.topics[group.topic.position()].in_flight += 1;
         stats.pushes_retried += u64::from(group.failures > 0);
         stats.pushes_sent += 1;
         needs.push(Need::Push {

@@ -7,7 +7,7 @@ use crate::limits;
 use crate::machine::{Instant, Now};
 use crate::session::connection_side::connections::Connections;
 use crate::session::connection_side::in_flight::{InFlight, Sending, Unacknowledged};
-use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, Index};
+use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, TableIndex};
 use crate::stats::Stats;
 
 use super::Pushes;
@@ -103,7 +103,7 @@ impl Pushes {
         request_id: u32,
     ) -> Option<InFlight> {
         let push = self.in_flight.find(connection, request_id)?;
-        let group = &mut self.groups[push.sending.group.place()];
+        let group = &mut self.groups[push.sending.group.position()];
         Some(self.in_flight.remove(request_id, listed, &mut group.pushes))
     }
 
@@ -111,14 +111,14 @@ impl Pushes {
     fn settle(&mut self, push: &Sending, request_id: u32, is_delivered: bool) {
         self.release_body(push.group);
         let delivered = is_delivered.then_some(push.version);
-        let group = &mut self.groups[push.group.place()];
+        let group = &mut self.groups[push.group.position()];
         group.put_down(request_id, push.is_change, delivered);
         if !is_delivered {
             return;
         }
         group.failures = 0;
         group.retry_at = Instant::default();
-        let newest = self.topics[group.topic.place()].version;
+        let newest = self.topics[group.topic.position()].version;
         if newest.is_some_and(|newest| group.due(newest).is_some()) {
             self.enqueue(push.group);
         }
@@ -126,8 +126,8 @@ impl Pushes {
 
     /// One push less has the body of the group's topic.
     pub(super) fn release_body(&mut self, group: GroupIndex) {
-        let topic = self.groups[group.place()].topic;
-        self.topics[topic.place()].release_body();
+        let topic = self.groups[group.position()].topic;
+        self.topics[topic.position()].release_body();
     }
 }
 

@@ -10,7 +10,7 @@ use crate::model::version::DatumVersion;
 use crate::protocol::bolt::{FrameError, Head, Protocol, Shared};
 use crate::protocol::sofa::{received_config_data, received_data};
 use crate::query::topic::{Slice, TopicKey};
-use crate::session::connection_side::index::{ConnectionIndex, Index};
+use crate::session::connection_side::index::{ConnectionIndex, TableIndex};
 
 use super::Pushes;
 use super::body::Body;
@@ -45,8 +45,8 @@ impl Pushes {
         request_id: u32,
     ) -> Option<BarePush> {
         let push = &mut self.in_flight.find(connection, request_id)?.sending;
-        let group = &self.groups[push.group.place()];
-        let topic = &self.topics[group.topic.place()];
+        let group = &self.groups[push.group.position()];
+        let topic = &self.topics[group.topic.position()];
         // The body is the topic's newest, and so the version that goes with it.
         push.version = topic.version?;
         let subscribers = group.subscribers.iter();
@@ -66,8 +66,8 @@ impl Pushes {
         request_id: u32,
     ) -> Option<(&DataInfoId, DatumVersion)> {
         let push = &self.in_flight.find(connection, request_id)?.sending;
-        let topic = self.groups[push.group.place()].topic;
-        let id = &self.topics[topic.place()].key.data_info_id;
+        let topic = self.groups[push.group.position()].topic;
+        let id = &self.topics[topic.position()].key.data_info_id;
         Some((id, push.version))
     }
 
@@ -83,8 +83,8 @@ impl Pushes {
             return Ok(None);
         };
         let push = &mut push.sending;
-        let group = &self.groups[push.group.place()];
-        let topic = &mut self.topics[group.topic.place()];
+        let group = &self.groups[push.group.position()];
+        let topic = &mut self.topics[group.topic.position()];
         let (Some(body), Some(version)) = (topic.body.as_ref(), topic.version) else {
             return Ok(None);
         };

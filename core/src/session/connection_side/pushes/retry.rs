@@ -8,7 +8,7 @@ use crate::machine::Instant;
 use crate::model::names::ConnectId;
 use crate::session::connection_side::connections::Connections;
 use crate::session::connection_side::in_flight::Sending;
-use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, Index};
+use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, TableIndex};
 use crate::stats::Stats;
 
 use super::Pushes;
@@ -27,7 +27,7 @@ pub(super) enum Alarm {
 impl Pushes {
     pub(super) fn fail(&mut self, now: Instant, push: &Sending, request_id: u32) {
         self.release_body(push.group);
-        let group = &mut self.groups[push.group.place()];
+        let group = &mut self.groups[push.group.position()];
         group.put_down(request_id, push.is_change, None);
         let at = now + retry_pause(group.failures.into());
         group.failures = group.failures.saturating_add(1);
@@ -94,8 +94,8 @@ impl Pushes {
     fn answer_due(&mut self, connection: ConnectionIndex, request_id: u32) -> Option<Instant> {
         let push = self.in_flight.find(connection, request_id)?;
         let sent_at = push.sent_at?;
-        let topic = self.groups[push.sending.group.place()].topic;
-        let body = self.topics[topic.place()].body_len();
+        let topic = self.groups[push.sending.group.position()].topic;
+        let body = self.topics[topic.position()].body_len();
         Some(sent_at + time_to_answer(body))
     }
 }

@@ -5,7 +5,7 @@ use crate::machine::Instant;
 use crate::model::names::{DataInfoId, Name, RegisterId, Scope};
 use crate::query::topic::{Slice, TopicKey};
 use crate::session::connection_side::connections::Connections;
-use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, Index, TopicIndex};
+use crate::session::connection_side::index::{ConnectionIndex, GroupIndex, TableIndex, TopicIndex};
 use crate::session::request::Declared;
 
 use super::group::Group;
@@ -87,7 +87,7 @@ impl Pushes {
             return Joined::NoMemory { limit };
         }
         let group = self.group_of(connections, &seat, needs);
-        let it = &mut self.groups[group.place()];
+        let it = &mut self.groups[group.position()];
         // A pause after a failure is for those who failed, not for who joins.
         it.retry_at = Instant::default();
         match former {
@@ -117,7 +117,7 @@ impl Pushes {
     }
 
     fn weight_at(&self, group: GroupIndex, place: usize) -> usize {
-        let group = &self.groups[group.place()];
+        let group = &self.groups[group.position()];
         group.subscribers[place].weight(&group.zone)
     }
 
@@ -145,10 +145,10 @@ impl Pushes {
         needs: &mut Vec<Need>,
     ) {
         self.share.replace(self.weight_at(index, place), 0);
-        let group = &mut self.groups[index.place()];
+        let group = &mut self.groups[index.position()];
         let (connection, topic) = (group.connection, group.topic);
         let at = connections.at(connection);
-        let key = &self.topics[topic.place()].key;
+        let key = &self.topics[topic.position()].key;
         let was_configurator = key.slice == Slice::Config;
         self.census.take(&key.slice, 1);
         at.configurators -= usize::from(was_configurator);
@@ -160,12 +160,12 @@ impl Pushes {
         while let Some(request_id) = self.in_flight.first_of(&group.pushes) {
             let listed = &mut at.unacknowledged;
             self.in_flight.remove(request_id, listed, &mut group.pushes);
-            self.topics[topic.place()].release_body();
+            self.topics[topic.position()].release_body();
         }
         let place = group.place_in_connection;
         at.groups.swap_remove(place as usize);
         if let Some(moved) = at.groups.get(place as usize) {
-            self.groups[moved.place()].place_in_connection = place;
+            self.groups[moved.position()].place_in_connection = place;
         }
         self.remove_group(index, needs);
     }
@@ -174,8 +174,8 @@ impl Pushes {
     fn find(&self, seat: &Seat, register_id: &RegisterId) -> Option<(GroupIndex, usize)> {
         self.groups_of(seat.connection, &seat.key.data_info_id)
             .find_map(|index| {
-                let group = &self.groups[index.place()];
-                let slice = &self.topics[group.topic.place()].key.slice;
+                let group = &self.groups[index.position()];
+                let slice = &self.topics[group.topic.position()].key.slice;
                 let place = group.position(register_id)?;
                 (!slice.is_apart_from(&seat.key.slice)).then_some((index, place))
             })
@@ -184,14 +184,14 @@ impl Pushes {
     fn is_full(&self, seat: &Seat, is_new: bool) -> bool {
         let (mut groups, mut subscribers, mut is_there) = (0, 0, false);
         for group in self.groups_of(seat.connection, &seat.key.data_info_id) {
-            let slice = &self.topics[self.groups[group.place()].topic.place()]
+            let slice = &self.topics[self.groups[group.position()].topic.position()]
                 .key
                 .slice;
             if slice.is_apart_from(&seat.key.slice) {
                 continue;
             }
             groups += 1;
-            subscribers += self.groups[group.place()].subscribers.len();
+            subscribers += self.groups[group.position()].subscribers.len();
             is_there |= self.is_at(group, seat);
         }
         is_new && subscribers >= limits::SUBSCRIBERS_PER_SERVICE_MAX
@@ -199,8 +199,8 @@ impl Pushes {
     }
 
     fn is_at(&self, group: GroupIndex, seat: &Seat) -> bool {
-        let group = &self.groups[group.place()];
-        let slice = &self.topics[group.topic.place()].key.slice;
+        let group = &self.groups[group.position()];
+        let slice = &self.topics[group.topic.position()].key.slice;
         *slice == seat.key.slice && group.scope == seat.scope && group.zone == seat.zone
     }
 
@@ -211,7 +211,7 @@ impl Pushes {
         data_info_id: &DataInfoId,
     ) -> impl Iterator<Item = GroupIndex> {
         let first = self.first_of(connection, data_info_id);
-        let sibling = |group: &GroupIndex| self.groups[group.place()].sibling;
+        let sibling = |group: &GroupIndex| self.groups[group.position()].sibling;
         std::iter::successors(first, sibling)
     }
 
@@ -221,8 +221,8 @@ impl Pushes {
         data_info_id: &DataInfoId,
     ) -> Option<GroupIndex> {
         self.by_service.find(connection, data_info_id, |group| {
-            let group = &self.groups[group.place()];
-            let key = &self.topics[group.topic.place()].key;
+            let group = &self.groups[group.position()];
+            let key = &self.topics[group.topic.position()].key;
             group.connection == connection && key.data_info_id == *data_info_id
         })
     }
@@ -258,8 +258,8 @@ impl Pushes {
         self.by_service
             .replace(seat.connection, data_info_id, sibling, Some(index));
         let listed = &mut connections.at(seat.connection).groups;
-        let place = self.topics[topic.place()].add(index);
-        let group = &mut self.groups[index.place()];
+        let place = self.topics[topic.position()].add(index);
+        let group = &mut self.groups[index.position()];
         group.place = narrow(place);
         group.place_in_connection = narrow(listed.len());
         group.sibling = sibling;
@@ -269,27 +269,27 @@ impl Pushes {
 
     /// Takes an empty group, or one of a connection that is gone, out of all tables but its connection's.
     pub(super) fn remove_group(&mut self, index: GroupIndex, needs: &mut Vec<Need>) {
-        let topic = self.groups[index.place()].topic;
-        self.topics[topic.place()]
+        let topic = self.groups[index.position()].topic;
+        self.topics[topic.position()]
             .ready
             .remove(&mut self.groups, index);
         self.forget_sibling(index);
-        let group = self.groups.remove(index.place());
-        let key = &self.topics[topic.place()].key;
+        let group = self.groups.remove(index.position());
+        let key = &self.topics[topic.position()].key;
         self.census.take(&key.slice, group.subscribers.len());
         let gone = group.subscribers.iter();
         let weights = gone.map(|it| it.weight(&group.zone));
         self.share.replace(weights.sum(), 0);
-        let it = &mut self.topics[topic.place()];
+        let it = &mut self.topics[topic.position()];
         if let Some(moved) = it.remove(group.place as usize) {
-            self.groups[moved.place()].place = group.place;
+            self.groups[moved.position()].place = group.place;
             // The fan-out may have passed its new place without having met it.
-            if self.topics[topic.place()].is_fanning_out() {
+            if self.topics[topic.position()].is_fanning_out() {
                 self.enqueue(moved);
             }
         } else if it.groups.is_empty() {
             self.agenda.remove(&mut self.topics, topic);
-            let topic = self.topics.remove(topic.place());
+            let topic = self.topics.remove(topic.position());
             self.by_key.remove(&topic.key);
             self.share.replace(topic.key.weight(), 0);
             needs.push(Need::Unwatch(topic.key));
@@ -298,21 +298,21 @@ impl Pushes {
 
     /// Takes a group out of those of its connection for its service.
     fn forget_sibling(&mut self, index: GroupIndex) {
-        let group = &self.groups[index.place()];
+        let group = &self.groups[index.position()];
         let (connection, next) = (group.connection, group.sibling);
-        let data_info_id = &self.topics[group.topic.place()].key.data_info_id;
+        let data_info_id = &self.topics[group.topic.position()].key.data_info_id;
         let first = self.first_of(connection, data_info_id);
         let Some(mut before) = first.filter(|first| *first != index) else {
             return self
                 .by_service
                 .replace(connection, data_info_id, Some(index), next);
         };
-        while let Some(sibling) = self.groups[before.place()].sibling
+        while let Some(sibling) = self.groups[before.position()].sibling
             && sibling != index
         {
             before = sibling;
         }
-        self.groups[before.place()].sibling = next;
+        self.groups[before.position()].sibling = next;
     }
 }
 
