@@ -1,7 +1,8 @@
-//! What HTTP asks of the data cores, and what they answer: the only door from the outside to their state.
+//! Admin queries to the data cores, and their results. This is the only way to read the cores'
+//! state from outside.
 //!
-//! HTTP owns nothing of the registry. It sends a question to one core or to all and adds up the answers, which come in
-//! slices, so that a question about everything never keeps a core from its clients for long.
+//! The HTTP server holds no registry state. It sends a query to one core or to all, and merges the
+//! results. Results come in pages, so a large query never keeps a core from its clients for long.
 
 mod gathered;
 pub mod topic;
@@ -20,130 +21,137 @@ use crate::stats::Stats;
 pub(crate) use gathered::{Gathered, Weigh};
 use topic::TopicKey;
 
-/// A question to a core. Each core answers for what it holds itself; the asker adds up.
+/// A query to a core. Each core answers for its own state, and the caller merges the results.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Query {
-    /// How many of everything. Answered by `Answer::Counts`.
+    /// Totals of connections, registrations and datums. Returns [`QueryResult::Counts`].
     Counts,
-    /// What clients of this node published: the session's view, told by the home core. Answered by `Answer::Publishers`.
+    /// The publishers of this node's clients, from their home core. Returns
+    /// [`QueryResult::Publishers`].
     Publishers {
-        /// Which of them.
+        /// The rows to return.
         of: Selection,
-        /// Where to go on.
+        /// The start of the page.
         after: Cursor,
     },
-    /// Who subscribed, told by the socket's core. Answered by `Answer::Subscribers`.
+    /// The subscribers, from the core of their socket. Returns [`QueryResult::Subscribers`].
     Subscribers {
-        /// Which of them.
+        /// The rows to return.
         of: Selection,
-        /// Where to go on.
+        /// The start of the page.
         after: Cursor,
     },
-    /// Which services have subscribers on this core, and how many clients each; one comes in several rows. Answered by `Answer::Subscribed`.
+    /// The number of subscribed clients per topic on this core. A service can have several rows.
+    /// Returns [`QueryResult::Subscribed`].
     Subscribed {
-        /// Where to go on.
+        /// The start of the page.
         after: Cursor,
     },
-    /// Who watches a configuration value, told by the socket's core. Answered by `Answer::Configurators`.
+    /// The configurators, from the core of their socket. Returns [`QueryResult::Configurators`].
     Configurators {
-        /// Which of them.
+        /// The rows to return.
         of: Selection,
-        /// Where to go on.
+        /// The start of the page.
         after: Cursor,
     },
-    /// What has a publisher or a subscriber at this node, each told by its session home core alone, so that no id comes twice.
-    /// Answered by `Answer::DataInfoIds`.
+    /// The services with a publisher or subscriber on this node. Only the home core reports a
+    /// service, so no id appears twice. Returns [`QueryResult::DataInfoIds`].
     DataInfoIds {
-        /// Where to go on.
+        /// The start of the page.
         after: Cursor,
     },
-    /// The datum of this id, if this core owns it. Answered by `Answer::Datum`.
+    /// The datum of a service, if this core owns it. Returns [`QueryResult::Datum`].
     Datum {
-        /// Which datum.
+        /// The service.
         data_info_id: DataInfoId,
     },
-    /// The datums that this core owns, empty ones too. Answered by `Answer::Datums`.
+    /// The datums that this core owns, including empty ones. Returns [`QueryResult::Datums`].
     Datums {
-        /// Where to go on.
+        /// The start of the page.
         after: Cursor,
     },
-    /// The publishers in the datums that this core owns. Answered by `Answer::Publishers`.
+    /// The publishers in the datums that this core owns. Returns [`QueryResult::Publishers`].
     StoredPublishers {
-        /// Which of them.
+        /// The rows to return.
         of: Selection,
-        /// Where to go on.
+        /// The start of the page.
         after: Cursor,
     },
-    /// The connections of this core. Answered by `Answer::Connections`.
+    /// The connections of this core. Returns [`QueryResult::Connections`].
     Connections {
-        /// Only the one with this peer.
+        /// If set, selects only the connection from this address.
         address: Option<SocketAddr>,
-        /// Where to go on.
+        /// The start of the page.
         after: Cursor,
     },
-    /// The counters of this core. Answered by `Answer::Stats`.
+    /// The counters of this core. Returns [`QueryResult::Stats`].
     Stats,
-    /// The services that this core owns and that changed most lately. Answered by `Answer::Busiest`.
+    /// The services of this core's shard with the highest recent change rate. Returns
+    /// [`QueryResult::Busiest`].
     Busiest {
-        /// What stands in their names, in any case.
+        /// A substring that the service name must contain, ignoring case.
         named: String,
     },
-    /// Which parts of a few services have subscribers at this node, told by their home core. Answered by `Answer::Parts`.
+    /// The topics of some services that have subscribers on this node, from their home core.
+    /// Returns [`QueryResult::Topics`].
     Parts {
-        /// Of which.
+        /// The services.
         of: Arc<[DataInfoId]>,
     },
-    /// How many clients on this core subscribe to each of these parts. Answered by `Answer::Subscribed`.
+    /// The number of clients on this core that subscribe to each topic. Returns
+    /// [`QueryResult::Subscribed`].
     SubscribedTo {
-        /// Which.
+        /// The topics.
         parts: Arc<[TopicKey]>,
     },
 }
 
-/// Something an operator has the cores of this node do once; nothing of it is remembered.
+/// A one-time operator command for the cores of this node. It is not stored.
 ///
-/// Here and in `Selection` an IPv4 client of an IPv6 socket is named by its IPv4 address.
+/// Here and in [`Selection`], an IPv4 client of an IPv6 socket is identified by its IPv4 address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Order {
-    /// Drop what these clients registered, at once. They stay connected, and what they register later counts.
+    /// Drops the registrations of these clients at once. They stay connected, and can register
+    /// again.
     Off(Clients),
-    /// Close the connections of these clients, so that they connect and register again.
+    /// Closes the connections of these clients, so that they reconnect and register again.
     Open(Clients),
 }
 
 impl Query {
-    /// Whether the answer is a few numbers, found without a walk.
+    /// Whether the result is a few numbers that need no table scan.
     pub fn is_short(&self) -> bool {
         matches!(self, Self::Counts | Self::Stats | Self::Datum { .. })
     }
 }
 
 impl Order {
-    /// Whom it is about.
+    /// The clients that the command applies to.
     pub fn whom(&self) -> &Clients {
         let (Self::Off(clients) | Self::Open(clients)) = self;
         clients
     }
 
-    /// Whether what these have registered goes.
+    /// Whether the command removes the clients' registrations.
     pub fn takes_off(&self) -> bool {
         matches!(self, Self::Off(_))
     }
 }
 
-/// Which rows a question is about.
+/// The rows that a query selects.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Selection {
-    /// All that the core holds.
+    /// All rows of the core.
     All,
-    /// Those of one id.
+    /// The rows of one service.
     DataInfoId(DataInfoId),
-    /// Those that came on these connections, named by the peer's address. However many they are, the tables are walked once.
+    /// The rows of the connections from these addresses. The tables are scanned once, however many
+    /// addresses there are.
     Connections(Arc<BTreeSet<SocketAddr>>),
 }
 
 impl Selection {
-    /// Whether what this peer registered is meant, as far as that depends on the peer.
+    /// Whether the selection admits rows of this client address.
     pub(crate) fn means_peer(&self, peer: SocketAddr) -> bool {
         match self {
             Self::All | Self::DataInfoId(_) => true,
@@ -152,46 +160,46 @@ impl Selection {
     }
 }
 
-/// A place in a core's tables, where the next slice begins. What stays in the table while slices are fetched comes exactly once;
-/// what comes or goes meanwhile may be missed.
+/// The position in a core's tables at which the next page starts.
 ///
-/// One exception: a service whose registrations became so many more meanwhile that their table had to grow is told from its
-/// beginning again.
+/// A row that exists during the whole scan is returned exactly once. A row that is added or removed
+/// meanwhile may be missed. One exception: if the registration table of a service grows between two
+/// pages, that service is returned again from its start.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Cursor {
-    /// The first place.
+    /// The start of the scan.
     #[default]
     Start,
-    /// An entry of a table with places of its own, and how far within it.
+    /// An entry of a table with stable positions, and an offset within the entry.
     Place {
-        /// Where the entry is.
+        /// The position of the entry.
         place: u64,
-        /// Rows of it that were told.
+        /// The number of its rows already returned.
         within: u64,
     },
-    /// A datum, by its place, and the zone and id of the last of its publishers that were told, if any was.
+    /// A datum, and the last of its publishers that was returned.
     Datum {
-        /// Where the datum is.
+        /// The position of the datum.
         place: u64,
-        /// Behind which publisher to go on.
+        /// The zone and id of the publisher to continue after, if any.
         behind: Option<(Name, RegisterId)>,
     },
-    /// A service, in the order of the ring, and a place among its registrations.
+    /// A service, in ring order, and a position among its registrations.
     Service {
-        /// Which service.
+        /// The service.
         data_info_id: DataInfoId,
-        /// Where in the table of its registrations.
+        /// The position in the service's registration table.
         within: u64,
     },
 }
 
 impl Cursor {
-    /// The first row of the entry at this place.
+    /// The first row of the entry at this position.
     pub fn at(place: u64) -> Self {
         Self::Place { place, within: 0 }
     }
 
-    /// What `Place` says; the first place if this is none of a table with places.
+    /// The position and offset, or zeros if the cursor has no position.
     pub(crate) fn place(&self) -> (u64, u64) {
         match *self {
             Self::Place { place, within } => (place, within),
@@ -201,72 +209,74 @@ impl Cursor {
     }
 }
 
-/// Some of the rows: at most `limits::QUERY_ROWS_MAX`, of no more than `limits::QUERY_SLICE_BYTES_MAX` of text and one row.
+/// One page of rows: at most `limits::QUERY_ROWS_MAX`, with at most `limits::QUERY_SLICE_BYTES_MAX`
+/// of text plus one row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Slice<T> {
-    /// The rows. May be none though more follow, when the core looked at many that were not asked for.
+    /// The rows. Can be empty although more pages follow, if the core scanned many rows that did
+    /// not match.
     pub rows: Vec<T>,
-    /// Where to go on; `None` after the last.
+    /// The start of the next page, or `None` after the last.
     pub next: Option<Cursor>,
 }
 
 impl<T> Slice<T> {
-    /// A slice after which none follows.
+    /// A final page.
     pub fn last(rows: Vec<T>) -> Self {
         Self { rows, next: None }
     }
 }
 
-/// What a core says. Which variant belongs to which question is said there.
+/// A core's result for a [`Query`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Answer {
-    /// To `Counts`.
+    /// For [`Query::Counts`].
     Counts(Counts),
-    /// To `Publishers` and `StoredPublishers`.
+    /// For [`Query::Publishers`] and [`Query::StoredPublishers`].
     Publishers(Slice<HeldPublisher>),
-    /// To `Subscribers`.
+    /// For [`Query::Subscribers`].
     Subscribers(Slice<SubscriberRow>),
-    /// To `Subscribed` and `SubscribedTo`.
+    /// For [`Query::Subscribed`] and [`Query::SubscribedTo`].
     Subscribed(Slice<SubscribedRow>),
-    /// To `Configurators`.
+    /// For [`Query::Configurators`].
     Configurators(Slice<ConfiguratorRow>),
-    /// To `DataInfoIds`.
+    /// For [`Query::DataInfoIds`].
     DataInfoIds(Slice<DataInfoIdRow>),
-    /// To `Datum`.
+    /// For [`Query::Datum`].
     Datum(Option<DatumRow>),
-    /// To `Datums`.
+    /// For [`Query::Datums`].
     Datums(Slice<DatumRow>),
-    /// To `Connections`.
+    /// For [`Query::Connections`].
     Connections(Slice<ConnectionRow>),
-    /// To `Stats`.
+    /// For [`Query::Stats`].
     Stats(Box<Stats>),
-    /// To `Busiest`: at most `limits::BUSIEST_MAX`, those first that change most.
+    /// For [`Query::Busiest`]: at most `limits::BUSIEST_MAX` rows, highest change rate first.
     Busiest(Vec<BusyRow>),
-    /// To `Parts`: at most `limits::QUERY_LOOKS_MAX`.
+    /// For [`Query::Topics`]: at most `limits::QUERY_LOOKS_MAX` topics.
     Parts(Vec<TopicKey>),
 }
 
-/// How many a core holds of everything; added up over the cores it is true for the node.
+/// The totals of one core. Their sum over all cores is the total of the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts {
-    /// Open client connections, told by the socket's core.
+    /// Open client connections, counted by the socket's core.
     pub connections: u64,
-    /// What clients of this node published, told by the home core.
+    /// Publishers of this node's clients, counted by the home core.
     pub publishers: u64,
-    /// Told by the socket's core.
+    /// Subscribers, counted by the socket's core.
     pub subscribers: u64,
-    /// Told by the socket's core.
+    /// Configurators, counted by the socket's core.
     pub configurators: u64,
-    /// Datums that this core owns, empty ones too.
+    /// Datums that this core owns, including empty ones.
     pub datums: u64,
     /// Publishers in the datums that this core owns.
     pub stored_publishers: u64,
-    /// Those of them that are known from before a restart and await their client.
+    /// Stored publishers that were recovered after a restart and wait for their client.
     pub awaiting_publishers: u64,
 }
 
 impl Counts {
-    /// Adds what another core holds.
+    /// Adds the totals of another core.
     pub fn add(&mut self, other: &Self) {
         self.connections = self.connections.saturating_add(other.connections);
         self.publishers = self.publishers.saturating_add(other.publishers);
@@ -282,44 +292,44 @@ impl Counts {
     }
 }
 
-/// What all registrations of a client have in common.
+/// The fields common to all kinds of registration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegistrationRow {
-    /// What it is about.
+    /// The service.
     pub data_info_id: DataInfoId,
-    /// The client's id for it.
+    /// The id that the client gave the registration.
     pub regist_id: RegisterId,
     /// The client's zone; a configurator may have none.
     pub zone: Option<Name>,
-    /// The application, if the client told.
+    /// The application, if the client named one.
     pub app: Option<Name>,
-    /// The process id that the client told, if any.
+    /// The process id, if the client sent one.
     pub process_id: Option<Name>,
-    /// The peer of the connection that holds it.
+    /// The client address of the connection that holds the registration.
     pub address: SocketAddr,
-    /// The client's version of it.
+    /// The client's version of the registration.
     pub version: i64,
-    /// When the client says that it registered.
+    /// The registration time by the client's clock.
     pub client_ms: i64,
-    /// When the server took it.
+    /// The registration time by the server's clock.
     pub registered_ms: i64,
 }
 
-/// A publisher as its core holds it: the record itself, so that telling it costs the core no copy of its texts.
+/// A publisher as its core stores it. The record is shared, so the core does not copy its data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldPublisher {
-    /// What it publishes.
+    /// The service.
     pub data_info_id: DataInfoId,
     /// The record.
     pub publisher: Arc<Publisher>,
 }
 
-/// A publisher, for the eyes of operators.
+/// A publisher, decoded for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublisherRow {
-    /// The common part.
+    /// The common fields.
     pub registration: RegistrationRow,
-    /// What it publishes. Lone surrogates appear as replacement characters here.
+    /// The published strings. Lone surrogates appear as replacement characters.
     pub boxes: Vec<String>,
 }
 
@@ -349,103 +359,103 @@ impl From<HeldPublisher> for PublisherRow {
 /// A subscriber.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubscriberRow {
-    /// The common part.
+    /// The common fields.
     pub registration: RegistrationRow,
-    /// How far it looks.
+    /// The scope of the subscription.
     pub scope: Scope,
 }
 
-/// A part of a service that clients of one core subscribe to.
+/// A topic with subscribers on one core.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubscribedRow {
-    /// Which service.
+    /// The service.
     pub data_info_id: DataInfoId,
-    /// How many clients; one with several scopes counts for each.
+    /// The number of clients. A client with several scopes counts once for each.
     pub clients: u64,
 }
 
 /// A configurator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfiguratorRow {
-    /// The common part.
+    /// The common fields.
     pub registration: RegistrationRow,
 }
 
-/// An id that is in use at this node.
+/// A service that is in use on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataInfoIdRow {
-    /// The id.
+    /// The service.
     pub data_info_id: DataInfoId,
-    /// How many publishers it has at this node.
+    /// The number of its publishers on this node.
     pub publishers: u64,
 }
 
 /// A datum without its publishers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatumRow {
-    /// Whose datum.
+    /// The service.
     pub data_info_id: DataInfoId,
-    /// Its version, as it is pushed.
+    /// The version, as it appears in pushes.
     pub version: i64,
-    /// How many publishers it has.
+    /// The number of publishers.
     pub publishers: u64,
 }
 
-/// A datum that changed lately.
+/// A datum that changed recently.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct BusyRow {
-    /// As it is.
+    /// Its current state.
     pub datum: DatumRow,
-    /// How often it changed in the last seconds.
+    /// Its change rate over the last few seconds.
     pub changes_per_second: f64,
 }
 
-/// Whether this stands in a name; of letters outside ASCII the case counts.
+/// Whether `name` contains `part`, ignoring ASCII case.
 pub fn contains(name: &str, part: &str) -> bool {
     let part = part.as_bytes();
     let mut places = name.as_bytes().windows(part.len().max(1));
     part.is_empty() || places.any(|place| place.eq_ignore_ascii_case(part))
 }
 
-/// What a client told of itself when it connected; nothing where its protocol knows no such word.
+/// What a client reported about itself when it connected. Empty if its protocol has no handshake.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Introduction {
-    /// What it was told that its connection is called.
+    /// The connection id that the server assigned.
     pub connection: Option<Name>,
-    /// The name and version of its library.
+    /// The name and version of the client library.
     pub client_version: Option<Name>,
-    /// What else there is to say.
+    /// Further attributes, as names and values.
     pub labels: Vec<(Name, Name)>,
 }
 
 /// A client connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConnectionRow {
-    /// The peer.
+    /// The client's address.
     pub address: SocketAddr,
-    /// Which core owns the socket.
+    /// The core that owns the socket.
     pub core: CoreId,
-    /// What it speaks: `bolt1`, `bolt2` or `nacos`; `unknown` before its first frame.
+    /// `bolt1`, `bolt2` or `nacos`; `unknown` before the first frame.
     pub protocol: Name,
-    /// What the client told of itself.
+    /// What the client reported about itself.
     pub told: Introduction,
-    /// The application, if the client told.
+    /// The application, if the client named one.
     pub app: Option<Name>,
-    /// Its zone, as its last registration told.
+    /// The zone of the latest registration.
     pub zone: Option<Name>,
-    /// Bytes received on it.
+    /// Bytes received.
     pub received_bytes: u64,
-    /// Bytes sent on it.
+    /// Bytes sent.
     pub sent_bytes: u64,
-    /// When it was accepted.
+    /// When the connection was accepted, in Unix milliseconds.
     pub opened_ms: u64,
-    /// When it was heard last, where that is noted.
+    /// When data was last received, in Unix milliseconds, if the transport records that.
     pub heard_ms: Option<u64>,
-    /// How many publishers it holds.
+    /// The number of publishers.
     pub publishers: u64,
-    /// How many subscribers it holds.
+    /// The number of subscribers.
     pub subscribers: u64,
-    /// How many configurators it holds.
+    /// The number of configurators.
     pub configurators: u64,
 }
 

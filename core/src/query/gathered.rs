@@ -1,4 +1,4 @@
-//! A slice while it is gathered: what may stand in it, and what looking for its rows may cost the core.
+//! Builds one page of a query result, and limits both its size and the work of finding its rows.
 
 use super::{
     ConfiguratorRow, ConnectionRow, Cursor, DataInfoIdRow, DatumRow, HeldPublisher,
@@ -6,8 +6,10 @@ use super::{
 };
 use crate::limits;
 
-/// The rows so far. Whoever gathers asks before each entry whether the slice is full, and if it is, names that entry as the
-/// place where the next begins: so each slice gets further by one entry at least, however large that is.
+/// A page under construction.
+///
+/// The caller checks `is_full` before each entry, and makes that entry the start of the next page
+/// if so. Every page therefore advances by at least one entry, however large it is.
 #[derive(Debug)]
 pub(crate) struct Gathered<T> {
     rows: Vec<T>,
@@ -32,7 +34,7 @@ impl<T: Weigh> Gathered<T> {
             || self.looked_at >= limits::QUERY_LOOKS_MAX
     }
 
-    /// One more entry, or the empty place of one, was looked at.
+    /// Counts one scanned position, occupied or not.
     pub(crate) fn look(&mut self) {
         self.looked_at += 1;
     }
@@ -42,16 +44,16 @@ impl<T: Weigh> Gathered<T> {
         self.rows.push(row);
     }
 
-    /// The slice; the next begins there.
+    /// Finishes the page. The following page starts at `next`.
     pub(crate) fn until(self, next: Option<Cursor>) -> Slice<T> {
         let Self { rows, .. } = self;
         Slice { rows, next }
     }
 }
 
-/// What a row says, in bytes.
+/// The size of a row, for the byte limit of a page.
 pub(crate) trait Weigh {
-    /// About so many bytes of text.
+    /// The approximate number of bytes of text.
     fn bytes(&self) -> usize;
 }
 

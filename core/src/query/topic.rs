@@ -8,12 +8,12 @@ use crate::model::memory;
 use crate::model::names::{DataInfoId, Name, Scope};
 use crate::protocol::nacos::Wanted;
 
-/// A part of a datum that this core watches for its subscribers.
+/// Identifies a topic: one projection of one service.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TopicKey {
-    /// Which service.
+    /// The service.
     pub data_info_id: DataInfoId,
-    /// Which part.
+    /// The projection that the subscribers receive.
     pub slice: Slice,
 }
 
@@ -24,35 +24,35 @@ impl TopicKey {
         self.slice != Slice::Config && self.slice.center().is_none()
     }
 
-    /// What its first subscriber on a core adds to the memory of the node, at most.
+    /// An upper bound of the memory that the topic's first subscriber on a core adds, in bytes.
     pub(crate) fn weight(&self) -> usize {
         memory::TOPIC_BYTES + memory::WATCHED_BYTES + self.data_info_id.len()
     }
 }
 
-/// The part of a datum that a push shows.
+/// The subset and encoding of a datum that a push contains.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Slice {
-    /// All zones: scopes dataCenter and global share one body.
+    /// All zones. The scopes `dataCenter` and `global` share this body.
     All,
-    /// One zone: scope zone.
+    /// One zone, for the scope `zone`.
     Zone(Name),
-    /// One of these two for clients that take long lists packed: that of a zone, or all.
+    /// One zone or all zones, for clients that accept compressed lists.
     Packed(Option<Name>),
-    /// No publisher at all: what a blacklisted subscriber sees.
+    /// The empty list that a blacklisted or disabled subscriber receives.
     Nothing,
-    /// The instances that a Nacos client wants to see of it.
+    /// The instances that match a Nacos client's filter.
     Instances(Wanted),
-    /// All publishers, for whoever reads plain JSON.
+    /// All publishers as JSON, for the `/v1` API.
     Plain,
-    /// All that another data center tells of it.
+    /// The list of another data center.
     Center(Name),
-    /// Not a datum but the operator's value of this dataInfoId, for configurators.
+    /// The configuration value stored under this id, for configurators.
     Config,
 }
 
 impl Slice {
-    /// What a subscriber of this scope and zone sees.
+    /// The projection for a Bolt subscriber with this scope and zone.
     pub(crate) fn seen(scope: Scope, zone: &Name, takes_packed: bool) -> Self {
         let zone = (scope == Scope::Zone).then(|| Name::clone(zone));
         match (zone, takes_packed) {
@@ -62,7 +62,7 @@ impl Slice {
         }
     }
 
-    /// What this is before it is packed, if it ever is.
+    /// The uncompressed counterpart, if this projection is compressed.
     pub(crate) fn unpacked(&self) -> Option<Self> {
         match self {
             Self::Packed(None) => Some(Self::All),
@@ -71,7 +71,7 @@ impl Slice {
         }
     }
 
-    /// Which other data center it is of, if it is of one.
+    /// The other data center, if the list comes from one.
     pub fn center(&self) -> Option<&Name> {
         match self {
             Self::Center(center) => Some(center),
@@ -79,8 +79,9 @@ impl Slice {
         }
     }
 
-    /// Whether one registration may sit in both: a client's subscriber and its configurator may share an id, and who sees several data centers sits
-    /// once for each.
+    /// Whether one registration id may be subscribed to both projections at once. A subscriber and
+    /// a configurator may share an id, and a global subscriber has one subscription per data
+    /// center.
     pub(crate) fn is_apart_from(&self, other: &Self) -> bool {
         let differ = (*self == Self::Config) != (*other == Self::Config);
         differ || self.center() != other.center()

@@ -1,4 +1,5 @@
-//! Answers to requests: what is said, and how it is written in the protocol, codec and checksum mode that the peer used.
+//! Responses to client requests, and their encoding with the protocol, codec and checksum mode of
+//! the request.
 
 use std::borrow::Cow;
 
@@ -11,21 +12,21 @@ use crate::stats::Stats;
 
 use super::refusal::Refused;
 
-/// How a peer spoke, and the number of its request.
+/// The framing and id of a request, which its response must repeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplyTo {
-    /// Version of the frame, with its checksum switch.
+    /// The frame version, with its checksum flag.
     pub protocol: Protocol,
-    /// Number of the serializer.
+    /// The serializer id.
     pub codec: u8,
-    /// The request to answer.
+    /// The id of the request.
     pub request_id: u32,
-    /// A one-way request gets no answer.
+    /// Whether the request is one-way, and so gets no response.
     pub one_way: bool,
 }
 
 impl ReplyTo {
-    /// For a request that came in no Bolt frame: whoever answers it goes by its number alone.
+    /// For a request that did not arrive over Bolt. Only its id is used.
     pub fn number(request_id: u32) -> Self {
         Self {
             protocol: Protocol::V1,
@@ -36,7 +37,7 @@ impl ReplyTo {
     }
 }
 
-/// What kind of registration a request was about.
+/// The kind of registration that a request is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// `PublisherRegister`.
@@ -48,7 +49,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// As the messages of the original spell it.
+    /// The name as SOFARegistry's messages spell it.
     fn word(self) -> &'static str {
         match self {
             Self::Publisher => "Publisher",
@@ -66,33 +67,32 @@ impl Kind {
     }
 }
 
-/// What is said.
+/// The response to a client request.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// A registration was taken.
+    /// The registration was accepted.
     Registered {
-        /// What it was.
+        /// The kind of registration.
         kind: Kind,
-        /// Echoed.
+        /// Echoed from the request.
         register_id: RegisterId,
-        /// Echoed.
+        /// Echoed from the request.
         version: i64,
     },
-    /// It was not.
+    /// The registration was refused.
     Refused(Box<Refused>),
-    /// The segments a client may show.
+    /// The data centers whose lists the client may use.
     SyncConfig {
-        /// The data centers that pushes name, this one first.
+        /// The names that pushes carry, the local data center first.
         segments: Vec<Name>,
     },
-    /// The operator's request was carried out.
+    /// A `CancelAddressRequest` was carried out.
     Cancelled,
-    /// The operator's request was not.
+    /// A `CancelAddressRequest` was rejected for this reason.
     NotCancelled(&'static str),
 }
 
 impl Answer {
-    /// A registration was taken.
     pub(super) fn registered(kind: Kind, register_id: RegisterId, version: i64) -> Self {
         Self::Registered {
             kind,
@@ -108,7 +108,8 @@ impl Answer {
         Self::Refused(refused)
     }
 
-    /// Says it in the words of the owner of what was registered.
+    /// Restores the registration id that the authenticated client sent, by removing its owner
+    /// scope.
     pub fn be_told_to(&mut self, owner: Owner) {
         if let Self::Registered {
             kind: Kind::Publisher,
@@ -120,7 +121,7 @@ impl Answer {
         }
     }
 
-    /// Appends the whole frame to `out`; nothing if nobody waits for it.
+    /// Appends the response frame to `out`, unless the request was one-way.
     pub fn encode(&self, reply_to: ReplyTo, out: &mut Vec<u8>) {
         if reply_to.one_way {
             return;

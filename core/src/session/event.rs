@@ -18,108 +18,108 @@ use super::answer::{Answer, ReplyTo};
 use super::lane::{Asked, EndedBy, Lane};
 use super::request::Request;
 
-/// What can happen to a session core.
+/// An input of the session.
 #[derive(Debug)]
 pub enum Event {
     /// A connection was accepted.
     Opened {
-        /// Its identity.
+        /// The connection.
         connect_id: ConnectId,
-        /// When, on the clock that orders registrations.
+        /// The accept time, on the clock that orders registrations.
         stamp: u64,
-        /// The client's end.
+        /// The client's address.
         peer: SocketAddr,
-        /// Our end.
+        /// The server's address.
         local: SocketAddr,
     },
-    /// A client asks something.
+    /// A client sent a request.
     Asked {
-        /// Which client.
+        /// The connection.
         connect_id: ConnectId,
-        /// How to answer.
+        /// The framing and id for the response.
         reply_to: ReplyTo,
-        /// What it asks.
+        /// The request.
         request: Request,
     },
-    /// A client answered a push.
+    /// A client responded to a push.
     Acknowledged {
-        /// Which client.
+        /// The connection.
         connect_id: ConnectId,
-        /// Which push.
+        /// The id of the push.
         request_id: u32,
         /// False if the client could not handle it.
         delivered: bool,
     },
-    /// The last byte of a push went to the kernel.
+    /// The last byte of a push was written to the kernel.
     Sent {
-        /// To which client.
+        /// The connection.
         connect_id: ConnectId,
-        /// Which push.
+        /// The id of the push.
         request_id: u32,
     },
-    /// A connection that had no room for a push has room again.
+    /// A connection whose send buffer was full can take pushes again.
     Writable(ConnectId),
-    /// A connection ended.
+    /// A connection was closed.
     Closed {
-        /// Which.
+        /// The connection.
         connect_id: ConnectId,
-        /// Whose doing.
+        /// The cause, which decides what happens to its publishers.
         ended_by: EndedBy,
     },
-    /// Another core of this node says something.
+    /// A message from another core of this node.
     FromCore {
-        /// Which.
+        /// The sender.
         core: CoreId,
-        /// What.
+        /// The message.
         message: Lane,
     },
-    /// An owner shard says something.
+    /// A message from the data shard of this core.
     FromData(ToSession),
-    /// Another node says something to this session about a slot of this core.
+    /// A message from another node about a slot of this core.
     FromNode {
-        /// Which one.
+        /// The sender.
         node: NodeId,
-        /// What it says.
+        /// The message.
         parcel: Box<Parcel>,
     },
-    /// Another data center tells of a service there.
+    /// A provider list from another data center.
     FromCenter(Told),
-    /// A newer table is known. A core's owner shard hears of it before its session.
+    /// A newer slot table. The core's data shard must receive it before the session.
     Table(Arc<Table>),
-    /// What was under way between this node and another may be lost.
+    /// The link to a node was established, so earlier messages in either direction may be lost.
     Linked(NodeId),
-    /// The lane to this core is full, or has room again.
+    /// The channel to another core became full, or has room again.
     Congested {
-        /// Which.
+        /// The receiving core.
         core: CoreId,
-        /// Whether it is full.
+        /// Whether the channel is full.
         full: bool,
     },
-    /// The operators' data changes.
+    /// A change of the operator settings.
     Meta(MetaCommand),
-    /// The operators' data is another as a whole.
+    /// A replacement for all operator settings.
     MetaState(Box<MetaState>),
-    /// An operator wants something done once.
+    /// A one-time operator command.
     Order(Order),
-    /// The node is stopping: what clients lose from here on is not removed.
+    /// The node is shutting down. Connections that close afterwards keep their publishers.
     Draining,
 }
 
-/// What another data center tells of one of its services.
+/// The provider list of a service in another data center.
 #[derive(Debug)]
 pub struct Told {
-    /// Which center.
+    /// The data center.
     pub center: Name,
-    /// Which service.
+    /// The service.
     pub data_info_id: DataInfoId,
-    /// The version that the center gave.
+    /// The version assigned by that data center.
     pub version: DatumVersion,
-    /// Who publishes it there, by zone.
+    /// The published data, by zone.
     pub zones: Vec<(String, Boxes)>,
 }
 
 impl Told {
-    /// What it takes in memory, as far as the other center has a say in that.
+    /// The bytes of memory that the other data center controls: zone names and data.
     pub fn weight(&self) -> usize {
         let zones = self.zones.iter();
         zones
@@ -128,73 +128,74 @@ impl Told {
     }
 }
 
-/// What a session core may do.
+/// An output of the session.
 #[derive(Debug)]
 pub enum Effect {
-    /// Answer a request.
+    /// Send a response.
     Answer {
-        /// Of which connection.
+        /// The connection.
         connect_id: ConnectId,
-        /// How.
+        /// The framing and id of the request.
         reply_to: ReplyTo,
-        /// What.
+        /// The response.
         answer: Answer,
     },
-    /// Write a push: `Session::write_push` appends its bytes.
+    /// Send a push. [`Session::write_push`](super::Session::write_push) produces its bytes.
     Push {
-        /// To which connection.
+        /// The connection.
         connect_id: ConnectId,
-        /// Which.
+        /// The id of the push.
         request_id: u32,
     },
-    /// Offer this connection's waiting request again: there is credit now.
+    /// Submit the parked request of this connection again: its home core has credit.
     Resume(ConnectId),
-    /// Close this connection, on an operator's word.
+    /// Close this connection at an operator's request.
     Close(ConnectId),
-    /// Tell that an operator's word over Bolt took these clients of this core off.
+    /// Report that an operator dropped the registrations of these clients on this core.
     TakenOff(Vec<SocketAddr>),
-    /// Say something to another core of this node.
+    /// Send a message to another core of this node.
     ToCore {
-        /// To which.
+        /// The receiver.
         core: CoreId,
-        /// What.
+        /// The message.
         message: Lane,
     },
-    /// What these clients published before a restart is not to be awaited by this core's shard.
+    /// Make this core's shard drop the publishers of these clients that it recovered after a
+    /// restart.
     Expel(Clients),
-    /// Tell the shard of this core whether operators want those who are missing to stay listed.
+    /// Notify this core's shard whether operators want missing publishers to stay listed.
     HoldGraces(bool),
-    /// Say something to the shard that owns a service: on this node that of this very core.
+    /// Send a message to this core's shard, which owns the service.
     ToData {
-        /// What.
+        /// The message.
         message: ToData,
     },
-    /// Be told who publishes a service in another data center, and of each change, also after the connection there was cut.
+    /// Subscribe to a service in another data center, and resubscribe after every reconnect.
     Follow {
-        /// In which.
+        /// The data center.
         center: Name,
-        /// Which service.
+        /// The service.
         data_info_id: DataInfoId,
     },
-    /// Be told of it no more.
+    /// End a subscription in another data center.
     Unfollow {
-        /// In which data center.
+        /// The data center.
         center: Name,
-        /// Which service.
+        /// The service.
         data_info_id: DataInfoId,
     },
-    /// Say all there is to say about a slot to this core's owner shard.
+    /// Send the resync of a slot to this core's shard.
     Declare {
-        /// Of which slot.
+        /// The slot.
         slot: Slot,
-        /// All of it.
+        /// All registrations and recent removals of the slot.
         declare: Box<Declare>,
     },
-    /// Say something to another node.
+    /// Send a message to another node.
     ToNode {
-        /// To which.
+        /// The receiver.
         node: NodeId,
-        /// What.
+        /// The message.
         parcel: Box<Parcel>,
     },
 }

@@ -1,6 +1,7 @@
-//! What the cores of one node say to each other: the socket's core asks the home core, the home core answers and hands out bodies.
+//! Messages between the session cores of one node.
 //!
-//! Never leaves the process. Per pair of cores these arrive in the order in which they were said.
+//! The socket's core sends requests to the home core, which returns responses and push bodies.
+//! These messages never leave the process, and arrive in order for each pair of cores.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,170 +18,175 @@ use super::refusal::Refusal;
 
 pub use crate::query::topic::Slice;
 
-/// One message between two cores.
+/// A message between two cores.
 #[derive(Debug)]
 pub enum Lane {
-    /// From a socket's core to the home core of a dataInfoId.
+    /// From the socket's core to the home core of a service.
     ToHome(ToHome),
-    /// From a home core to the core that has the socket.
+    /// From a home core to the socket's core.
     ToSocket(ToSocket),
-    /// An operator takes these clients off.
+    /// To every core: an operator drops the registrations of the clients with these addresses.
     TakeOff(Arc<[SocketAddr]>),
 }
 
-/// Which request of which connection is to be answered.
+/// Identifies the request that a response belongs to.
 #[derive(Clone, Copy, Debug)]
 pub struct Asked {
     /// The connection.
     pub connect_id: ConnectId,
-    /// How and where in its conversation.
+    /// The framing and id of the request.
     pub reply_to: ReplyTo,
-    /// The credit that its request takes at another core, and gives back with the answer: one, and more for what is long.
+    /// The credit that the request holds at another core until it is answered: one, or more for a
+    /// large request.
     pub credit: u16,
 }
 
-/// Whose doing the end of a connection is: decides what becomes of its publishers.
+/// Why a connection was closed. This decides what happens to its publishers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EndedBy {
-    /// The client closed it: they go now.
+    /// The client closed it. Its publishers are removed at once.
     Peer,
-    /// The client was silent too long: they go now.
+    /// The client was idle for too long. Its publishers are removed at once.
     Silence,
-    /// We did (drain, limit, slow reader, bad input): they await their client for a grace.
+    /// The server closed it (drain, limit, slow reader, bad input). Its publishers stay for a grace
+    /// period.
     Us,
 }
 
-/// To the home core. A request takes credit of the pair of cores, which comes back with its answer.
+/// A message to the home core. A request holds credit of this pair of cores until it is answered.
 #[derive(Debug)]
 pub enum ToHome {
     /// A client publishes.
     Register {
-        /// Who waits for the answer.
+        /// The request to answer.
         asked: Asked,
-        /// Which service.
+        /// The service.
         data_info_id: DataInfoId,
-        /// The whole registration.
+        /// The publisher record.
         publisher: Arc<Publisher>,
     },
-    /// A client takes a publisher back.
+    /// A client unregisters a publisher, whichever connection holds it.
     Unregister {
-        /// Who waits for the answer.
+        /// The request to answer.
         asked: Asked,
-        /// Which service.
+        /// The service.
         data_info_id: DataInfoId,
-        /// Which publisher.
+        /// The registration id of the publisher.
         register_id: RegisterId,
-        /// The order of the word, above that of the registration it ends.
+        /// The precedence of the request, which must not be below that of the registration.
         order: Order,
     },
-    /// A connection takes back what it published itself.
+    /// A connection withdraws its own claim on a registration id.
     Withdraw {
-        /// Who waits for the answer.
+        /// The request to answer.
         asked: Asked,
-        /// Which service.
+        /// The service.
         data_info_id: DataInfoId,
-        /// Which publisher.
+        /// The registration id of the publisher.
         register_id: RegisterId,
     },
-    /// This core has subscribers of this part: send its body at once and after each change.
+    /// The sender has subscribers of a topic, and wants its body at once and after every change.
     Watch {
-        /// Which service.
+        /// The service.
         data_info_id: DataInfoId,
-        /// Which part.
+        /// The projection.
         slice: Slice,
     },
-    /// Its last subscriber left.
+    /// The sender's last subscriber of a topic left.
     Unwatch {
-        /// Which service.
+        /// The service.
         data_info_id: DataInfoId,
-        /// Which part.
+        /// The projection.
         slice: Slice,
     },
-    /// A client that may not subscribe was shown an empty list.
+    /// A blocked client was sent an empty list.
     ShownNobody {
         /// The version of that list.
         version: DatumVersion,
     },
-    /// A client that was shown empty lists subscribes again: the list of this service must be above all of them.
+    /// An unblocked client subscribes. The version of the service must exceed that of every empty
+    /// list.
     LetBack {
-        /// Which service.
+        /// The service.
         data_info_id: DataInfoId,
     },
-    /// The newest body again: the core let it go when everybody had it.
+    /// The sender needs the latest body again. It dropped the body when all subscribers had
+    /// received it.
     BodyWanted {
-        /// Which service.
+        /// The service.
         data_info_id: DataInfoId,
-        /// Which part.
+        /// The projection.
         slice: Slice,
     },
-    /// An operator takes clients off: what this connection published for them goes.
+    /// An operator drops the publishers that a connection holds for some clients.
     TakenOff {
-        /// Which connection; it stays.
+        /// The connection, which stays open.
         connect_id: ConnectId,
-        /// Who is meant.
+        /// The affected clients.
         clients: Arc<Clients>,
     },
-    /// A connection ended, after everything it had asked.
+    /// A connection was closed. This follows all of its requests.
     Closed {
-        /// Which.
+        /// The connection.
         connect_id: ConnectId,
-        /// Whose doing: decides whether its publishers go now or after a grace.
+        /// The cause, which decides whether its publishers are removed at once or after a grace
+        /// period.
         ended_by: EndedBy,
     },
 }
 
-/// What an answered request means for the number of publishers that its connection declared.
+/// How a request changed the number of publishers of its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tally {
     /// One more.
     Added,
-    /// As many as before.
+    /// No change.
     Same,
-    /// One less.
+    /// One fewer.
     Removed,
 }
 
-/// A registration that its home does not take.
+/// A refusal, with the service that it concerns.
 #[derive(Debug)]
 pub struct Denied {
-    /// Of which service.
+    /// The service.
     pub data_info_id: DataInfoId,
-    /// Why.
+    /// The reason.
     pub refusal: Refusal,
 }
 
-/// To the socket's core.
+/// A message to the socket's core.
 #[derive(Debug)]
 pub enum ToSocket {
-    /// A registration or unregistration is answered; the credit is back.
+    /// The result of a registration or removal. Returns the request's credit.
     Registered {
-        /// Which request.
+        /// The request.
         asked: Asked,
-        /// Echoed.
+        /// Echoed from the request.
         register_id: RegisterId,
-        /// Echoed; a client resends for ever if it differs from what it sent.
+        /// Echoed from the request. A client retries forever if this differs from what it sent.
         version: i64,
-        /// Whether it was taken, or what stands against it.
+        /// The effect on the publisher count, or the refusal.
         outcome: Result<Tally, Box<Denied>>,
     },
-    /// The newest body of a part that this core watches.
+    /// The latest body of a topic that the receiver watches.
     Body {
-        /// Which service.
+        /// The service.
         data_info_id: DataInfoId,
-        /// Which part.
+        /// The projection.
         slice: Slice,
-        /// Its version.
+        /// The version of the body.
         version: DatumVersion,
-        /// The `data` map, encoded once.
+        /// The encoded list, shared by all pushes.
         body: Bytes,
     },
-    /// An operator has taken off what a connection published.
+    /// Publishers of a connection were dropped at an operator's request.
     TakenOff {
-        /// Which connection.
+        /// The connection.
         connect_id: ConnectId,
-        /// How many publishers.
+        /// The number of dropped publishers.
         publishers: usize,
     },
-    /// So many watches were taken; their credits are back.
+    /// Returns the credit of this many watch requests.
     Credit(u32),
 }

@@ -8,20 +8,20 @@ use crate::model::names::{DEFAULT_DATA_CENTER, Name};
 use crate::protocol::nacos::Worlds;
 use crate::support::budget::Budget;
 
-/// What an operator may set about sessions.
+/// The settings of the session role.
 #[derive(Clone, Debug)]
 pub struct Rules {
-    /// How long the publishers of a connection that we ended await their client.
+    /// How long publishers stay after the server closes their connection.
     pub grace: Duration,
-    /// Shortest time between two change pushes of one service.
+    /// The minimum time between two change pushes of one service.
     pub push_floor: Duration,
-    /// What the node has for what clients register, all cores together.
+    /// The memory budget for registrations, shared by all cores of the node.
     pub memory: Arc<Budget>,
-    /// What one core keeps of encoded lists for late subscribers.
+    /// The size of each core's cache of encoded lists, which serves late subscribers.
     pub bodies_bytes_max: usize,
-    /// The data center that pushes name.
+    /// The name of the local data center, as it appears in pushes.
     pub data_center: Name,
-    /// How clients of Nacos and of SOFARegistry see each other.
+    /// Whether Nacos and SOFARegistry clients see each other's publishers.
     pub worlds: Worlds,
 }
 

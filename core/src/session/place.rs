@@ -1,22 +1,23 @@
-//! Who a session core is and who else there is.
+//! The identity of a session core, and the mapping of services to the cores of its node.
 
 use crate::cluster::slots::{Slot, SlotCount};
 use crate::model::names::{CoreId, DataInfoId, Member};
 
-/// Where a session core is: among the cores of its node, and its node among others.
+/// Identifies a session core within its node and the cluster.
 #[derive(Clone, Debug)]
 pub struct Place {
-    /// This core.
+    /// The node and core.
     pub me: Member,
-    /// The random number that this process drew at its start.
+    /// The random number that identifies this run of the process.
     pub incarnation: u64,
-    /// Data cores of this node.
+    /// The number of data cores of this node.
     pub cores: u16,
     slots: SlotCount,
 }
 
 impl Place {
-    /// On a node that owns every slot.
+    /// Creates an identity with the default slot count, which holds until the session joins a
+    /// cluster.
     pub fn alone(me: Member, incarnation: u64, cores: u16) -> Self {
         Self {
             me,
@@ -40,12 +41,13 @@ impl Place {
         self.slots.slot_of(data_info_id.ring_hash())
     }
 
-    /// The core of this node that has everything about a service: as its home, and as its owner if this node is that.
+    /// The core of this node that holds a service: as its home, and as its owner if this node owns
+    /// it.
     pub fn home(&self, data_info_id: &DataInfoId) -> CoreId {
         self.home_at(data_info_id.ring_hash())
     }
 
-    /// The same of services with this ring hash.
+    /// The home core of the services with this ring hash.
     pub fn home_at(&self, ring_hash: u64) -> CoreId {
         self.slots.slot_of(ring_hash).core(self.cores)
     }

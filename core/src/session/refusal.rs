@@ -1,4 +1,4 @@
-//! Registrations that are not taken: why, whether asking again can help, and what an operator wants to know of them.
+//! Refused registrations: the reason, whether a retry can succeed, and the details for the log.
 
 use crate::cluster::exchange::Bound;
 use crate::limits;
@@ -8,23 +8,23 @@ use crate::stats::Stats;
 
 use super::answer::Kind;
 
-/// A registration that is not taken.
+/// A refused registration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refused {
-    /// What it was.
+    /// The kind of registration.
     pub kind: Kind,
-    /// Echoed.
+    /// Echoed from the request.
     pub version: i64,
-    /// Why.
+    /// The reason.
     pub refusal: Refusal,
-    /// The service. Of a long name only the beginning.
+    /// The service name, truncated if it is long.
     pub service: String,
-    /// The application. Of a long name only the beginning.
+    /// The application name, truncated if it is long.
     pub app: String,
 }
 
 impl Refused {
-    /// The beginnings of names, for the log.
+    /// Truncates the names for the log.
     pub(super) fn new(
         kind: Kind,
         version: i64,
@@ -42,74 +42,76 @@ impl Refused {
     }
 }
 
-/// Why a registration is not taken. The text names what must change.
+/// The reason for refusing a registration. The message names what must change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// A field that must be there is null or blank.
+    /// A required field is null or blank.
     #[error("{0} is missing")]
     Missing(&'static str),
     /// The event type is neither REGISTER nor UNREGISTER.
     #[error("event type {0:?} is neither REGISTER nor UNREGISTER")]
     UnknownEventType(String),
-    /// One connection has as many registrations as it may.
+    /// The connection has reached its limit of registrations.
     #[error(
         "this connection has {} registrations, which is the limit",
         limits::REGISTRATIONS_PER_CONNECTION_MAX
     )]
     TooManyRegistrations,
-    /// The node knows as many services as it may.
+    /// The core has reached its limit of services.
     #[error(
         "this server core holds {} services, which is the limit",
         limits::SERVICES_PER_CORE_MAX
     )]
     TooManyServices,
-    /// What clients of this node register takes as much memory as it may.
+    /// The registrations on this node have reached their memory limit.
     #[error(
         "registrations on this node would exceed the memory limit of {limit} bytes; see [session] published_bytes_max"
     )]
     TooManyBytes {
-        /// What it may take.
+        /// The limit in bytes.
         limit: usize,
     },
-    /// The service has publishers in as many zones as it may.
+    /// The service has reached its limit of zones.
     #[error(
         "the service has publishers in {} zones, which is the limit",
         limits::ZONES_PER_DATUM_MAX
     )]
     TooManyZones,
-    /// As many connections declare this registration as may.
+    /// The registration id has reached its limit of connections.
     #[error(
         "{} connections use this registration id, which is the limit",
         limits::CLAIMS_PER_REGISTRATION_MAX
     )]
     TooManyClaims,
-    /// The list of the service would be longer than it may.
+    /// The provider list would exceed its size limit.
     #[error("the provider list of this service would exceed the limit of {bytes_max} bytes")]
     ListTooLong {
-        /// The bound.
+        /// The limit.
         bytes_max: usize,
     },
-    /// The publisher alone is longer than the list of a service may be.
+    /// The publisher alone exceeds the size limit of a provider list.
     #[error("the data of this publisher alone exceeds the limit of {bytes_max} bytes")]
     LongerThanAnyList {
-        /// The bound.
+        /// The limit.
         bytes_max: usize,
     },
-    /// Whoever asks, by the name of its key, has no right to it.
+    /// The access key with this name lacks the permission.
     #[error("permission denied for {0}; grant access with `rollcall access add-key`")]
     Denied(Box<str>),
-    /// What was removed is newer than this registration.
+    /// A removal has a higher precedence than this registration.
     #[error("this registration was unregistered at version {}: register it again, or use a higher version", by.version)]
     Superseded {
-        /// The order of the removal. What the connection asks next counts as later.
+        /// The precedence of the removal. Later requests of the connection rank above it.
         by: Order,
     },
 }
 
 impl Refusal {
-    /// Whether the registration itself is what can never be taken. Its client is told never to ask again: one that is not told so
-    /// asks twice a second for as long as it lives. What time or an operator can change is no such reason, as a client that was
-    /// told so keeps silent even when it connects anew.
+    /// Whether this registration can never be accepted.
+    ///
+    /// The response then makes the client stop retrying; otherwise it retries twice a second for as
+    /// long as it runs. A reason that time or an operator can remove is never permanent, because a
+    /// client that stopped does not retry even after a reconnect.
     pub fn is_for_good(&self) -> bool {
         match self {
             Self::Missing(_) | Self::UnknownEventType(_) | Self::LongerThanAnyList { .. } => true,
@@ -124,7 +126,7 @@ impl Refusal {
         }
     }
 
-    /// One word for its kind, the same for all of a kind.
+    /// A short label for the variant.
     pub fn word(&self) -> &'static str {
         match self {
             Self::Missing(_) => "missing",
@@ -141,7 +143,7 @@ impl Refusal {
         }
     }
 
-    /// Counts it under the bound that it names.
+    /// Increments the counter of the limit that was hit.
     pub(super) fn count(&self, stats: &mut Stats) {
         match self {
             Self::Missing(_) | Self::UnknownEventType(_) => {}

@@ -1,4 +1,5 @@
-//! What a client may ask, checked: wire messages end here, names and registrations go inside.
+//! Validated client requests. Wire messages are converted here, and the session sees only domain
+//! types.
 
 use crate::model::names::{
     DataInfoId, Interner, Name, Owner, RegisterId, Scope, is_blank, or_default,
@@ -14,70 +15,70 @@ use crate::auth::Right;
 use super::answer::Kind;
 use super::refusal::{Refusal, Refused};
 
-/// A request of a client.
+/// A client request.
 #[derive(Debug)]
 pub enum Request {
-    /// Publish, publish anew, or take back.
+    /// Publishes, republishes or unregisters.
     Publisher {
-        /// Who and what.
+        /// The common registration fields.
         declared: Declared,
-        /// The strings; none takes the publisher back.
+        /// The published strings. `None` unregisters the publisher.
         boxes: Option<Boxes>,
     },
-    /// Take back what this very connection published under an id; what others publish under it stays.
+    /// Withdraws this connection's claim on a registration id. Claims of other connections stay.
     Withdraw(Declared),
-    /// Subscribe or unsubscribe.
+    /// Subscribes or unsubscribes.
     Subscriber {
-        /// Who and what.
+        /// The common registration fields.
         declared: Declared,
-        /// How far it looks.
+        /// The scope of the subscription.
         scope: Scope,
-        /// Whether a long list may come packed.
+        /// Whether the client accepts compressed lists.
         takes_packed: bool,
         /// False ends the subscription.
         registers: bool,
     },
-    /// Follow the instances of a service as Nacos clients do, or stop.
+    /// Subscribes to the instances of a service in the Nacos format, or unsubscribes.
     Instances {
-        /// Who and what.
+        /// The common registration fields.
         declared: Declared,
-        /// Which of them.
+        /// The filter for the instances.
         wanted: Wanted,
         /// False ends the subscription.
         registers: bool,
     },
-    /// Follow a service as plain JSON, or stop.
+    /// Subscribes to a service in the JSON format of the `/v1` API, or unsubscribes.
     Plain {
-        /// Who and what.
+        /// The common registration fields.
         declared: Declared,
         /// False ends the subscription.
         registers: bool,
     },
-    /// Follow an operator's value, or stop.
+    /// Subscribes to a configuration value, or unsubscribes.
     Configurator {
-        /// Who and what.
+        /// The common registration fields.
         declared: Declared,
-        /// False ends it.
+        /// False ends the subscription.
         registers: bool,
     },
-    /// Ask for the segments that may be shown.
+    /// Requests the data centers whose lists the client may use.
     SyncConfig,
-    /// An operator's tool takes these clients (`ip:port`) off.
+    /// An operator's tool drops the registrations of these clients (`ip:port`).
     CancelAddresses(Vec<String>),
-    /// A registration that cannot be taken.
+    /// A registration that was refused before it reached the session.
     Refused(Box<Refused>),
 }
 
-/// What all registrations have in common.
+/// The fields common to all kinds of registration.
 #[derive(Clone, Debug)]
 pub struct Declared {
-    /// Which service.
+    /// The service.
     pub data_info_id: DataInfoId,
-    /// The client's id of the registration.
+    /// The id that the client gave the registration.
     pub register_id: RegisterId,
-    /// The client's version of it; echoed exactly.
+    /// The client's version of the registration. The response echoes it exactly.
     pub version: i64,
-    /// The client's clock.
+    /// The time by the client's clock.
     pub timestamp: i64,
     /// The client's zone.
     pub zone: Name,
@@ -86,7 +87,8 @@ pub struct Declared {
 }
 
 impl Request {
-    /// The request in a frame of kind request or one-way, checked. A registration that names no zone is of `home_zone`.
+    /// Decodes and validates a request or one-way frame. A registration without a zone gets
+    /// `default_zone`.
     pub fn of(
         frame: &Frame<'_>,
         names: &mut Interner,
@@ -159,7 +161,8 @@ impl Request {
         Self::Refused(Refused::new(kind, version, refusal, service, app))
     }
 
-    /// What whoever asks must be allowed to, for which service. Who takes back what is its own needs no leave.
+    /// The permission that the request requires, and for which service. Ending a subscription or
+    /// withdrawing a claim requires none.
     pub fn needs(&self) -> Option<(Right, &DataInfoId)> {
         match self {
             Self::Publisher { declared, .. } => Some((Right::Publish, &declared.data_info_id)),
@@ -185,14 +188,15 @@ impl Request {
         }
     }
 
-    /// Somebody who is known has asked it: what that publishes gets an id that nobody else can name.
+    /// Scopes the id of a publisher to the authenticated client, so that no other client can
+    /// address it.
     pub fn be_owned_by(&mut self, owner: Owner) {
         if let Self::Publisher { declared, .. } = self {
             declared.register_id = declared.register_id.owned_by(owner);
         }
     }
 
-    /// It becomes one that is not taken, as `who` has no right to it.
+    /// Turns the request into a refusal, because the key named `key_name` lacks the permission.
     pub fn be_denied_to(&mut self, who: &str) {
         let (kind, declared) = match self {
             Self::Publisher { declared, .. } => (Kind::Publisher, declared),
@@ -208,7 +212,7 @@ impl Request {
         *self = Self::Refused(refused);
     }
 
-    /// The service whose home core must be asked, for those requests that need one.
+    /// The service, if the request involves its home core.
     pub fn data_info_id(&self) -> Option<&DataInfoId> {
         match self {
             Self::Publisher { declared, .. }
@@ -224,7 +228,7 @@ impl Request {
     }
 }
 
-/// The common part, and whether it registers.
+/// Validates the common fields. Also returns whether the request registers or unregisters.
 fn checked(
     base: &BaseRegister<'_>,
     names: &mut Interner,

@@ -1,4 +1,4 @@
-//! The session machine, told what happened and asked what it does about it; time is a number.
+//! Tests of the session state machine. They feed it events, set the time, and check its effects.
 
 mod agenda;
 mod apps;

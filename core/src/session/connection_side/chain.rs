@@ -1,15 +1,16 @@
-//! A queue through the entries of a table: it allocates nothing, holds each entry once, and an entry leaves it from anywhere at once.
+//! An intrusive FIFO list over the entries of a table. It never allocates, holds each entry at most
+//! once, and removes any entry in constant time.
 
 use std::ops::IndexMut;
 
 use super::index::TableIndex;
 
-/// An entry that can wait in a chain.
+/// An entry that can be in a list.
 pub(super) trait Linked<I> {
     fn link(&mut self) -> &mut Link<I>;
 }
 
-/// What an entry knows of the chain it waits in.
+/// The list pointers inside an entry.
 #[derive(Debug)]
 pub(super) struct Link<I> {
     waits: bool,
@@ -17,7 +18,7 @@ pub(super) struct Link<I> {
     behind: Option<I>,
 }
 
-/// First come, first served. All its calls are given the same table.
+/// A FIFO list. Every call must be given the same table.
 #[derive(Debug)]
 pub(super) struct Chain<I> {
     first: Option<I>,
@@ -36,7 +37,7 @@ impl<I> Default for Link<I> {
 }
 
 impl<I: Copy> Link<I> {
-    /// What waits next.
+    /// The following entry.
     pub(super) fn behind(&self) -> Option<I> {
         self.behind
     }
@@ -65,7 +66,7 @@ impl<I: TableIndex> Chain<I> {
         self.first
     }
 
-    /// Puts an entry at the end, unless it waits already.
+    /// Appends an entry, unless it is already in the list.
     pub(super) fn push(&mut self, table: &mut impl IndexMut<usize, Output: Linked<I>>, index: I) {
         let link = table[index.position()].link();
         if link.waits {
@@ -83,14 +84,14 @@ impl<I: TableIndex> Chain<I> {
         self.len += 1;
     }
 
-    /// Takes the first entry out.
+    /// Removes the first entry.
     pub(super) fn pop(&mut self, table: &mut impl IndexMut<usize, Output: Linked<I>>) -> Option<I> {
         let first = self.first?;
         self.remove(table, first);
         Some(first)
     }
 
-    /// Takes an entry out, if it waits.
+    /// Removes an entry, if it is in the list.
     pub(super) fn remove(&mut self, table: &mut impl IndexMut<usize, Output: Linked<I>>, index: I) {
         let link = std::mem::take(table[index.position()].link());
         if !link.waits {

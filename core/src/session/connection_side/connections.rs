@@ -1,4 +1,4 @@
-//! What a core knows of each connection whose socket it has.
+//! The state of each client connection whose socket is on this core.
 
 use std::net::SocketAddr;
 
@@ -13,39 +13,39 @@ use super::index::{ConnectionIndex, GroupIndex, TableIndex};
 use super::pages::Pages;
 use crate::session::answer::ReplyTo;
 
-/// One connected client.
+/// A client connection.
 #[derive(Debug)]
 pub struct Connection {
-    /// Its identity.
+    /// The id of the connection.
     pub connect_id: ConnectId,
-    /// When it was accepted, on the clock that orders registrations.
+    /// The accept time, on the clock that orders registrations.
     pub stamp: u64,
-    /// The client's end.
+    /// The client's address.
     pub peer: SocketAddr,
-    /// Our end: what the client dialled.
+    /// The server address that the client connected to.
     pub local: SocketAddr,
-    /// How the client spoke last; pushes are written so.
+    /// The framing of the latest request. Pushes use the same.
     pub speaks: Option<ReplyTo>,
-    /// The applications for which it registered.
+    /// The applications that it has registered for.
     apps: Apps,
-    /// That of its last registration.
+    /// The zone of the latest registration.
     pub(super) zone: Option<Name>,
-    /// Push groups of this connection.
+    /// The subscriber groups of this connection.
     pub(super) groups: Vec<GroupIndex>,
     pub(super) unacknowledged: Unacknowledged,
-    /// Its outgoing window is full; groups wait until it drains.
+    /// The send buffer is full. Its groups wait until it drains.
     pub(super) blocked: bool,
-    /// A look at its unacknowledged pushes is due already.
+    /// A timer to check its unacknowledged pushes is already set.
     pub(super) ack_check_due: bool,
-    /// Home cores that were told something of this connection, and must hear of its end.
+    /// The home cores that received a publisher of this connection, and must learn when it closes.
     homes: CoreSet,
-    /// Subscribers and configurators it has.
+    /// The number of subscribers and configurators.
     pub(super) subscriptions: usize,
-    /// How many of them are configurators.
+    /// The number of configurators.
     pub(super) configurators: usize,
-    /// Publishers it declared and did not take back, as the home cores told.
+    /// The number of publishers, according to the replies of the home cores.
     pub(super) publishers: usize,
-    /// When it was accepted, in milliseconds since 1970.
+    /// The accept time in Unix milliseconds.
     pub(super) opened_ms: u64,
 }
 
@@ -62,7 +62,7 @@ impl Connection {
         self.homes.insert(home);
     }
 
-    /// The application of its last registration.
+    /// The application of the latest registration.
     pub(super) fn app(&self) -> Option<&Name> {
         self.apps.last.as_ref()
     }
@@ -84,20 +84,20 @@ impl Connection {
         }
     }
 
-    /// Whether something that it registered is of these clients.
+    /// Whether the connection's address, or one of its applications, is among these clients.
     fn is_of(&self, clients: &Clients) -> bool {
         let apps = self.apps.others.iter();
         let mut apps = apps.chain(&self.apps.last);
         clients.have(self.peer, "") || apps.any(|app| clients.have(self.peer, app))
     }
 
-    /// The home cores that were told something.
+    /// The home cores that received a publisher of this connection.
     pub(in crate::session) fn homes(&self) -> impl Iterator<Item = CoreId> + use<> {
         self.homes.iter()
     }
 }
 
-/// Mostly there is one.
+/// The applications of a connection. Usually there is only one.
 #[derive(Debug, Default)]
 struct Apps {
     last: Option<Name>,
@@ -121,13 +121,13 @@ impl CoreSet {
     }
 }
 
-/// The connections of one core, each at the place that its id names.
+/// The connections of one core, indexed by the slot in their id.
 #[derive(Debug, Default)]
 pub(super) struct Connections {
-    /// Those of the core's ring, then foreign ones.
+    /// Bolt connections, then gateway connections.
     by_slot: [Vec<Option<ConnectionIndex>>; 2],
     places: Pages<Connection>,
-    /// How many are foreign.
+    /// The number of gateway connections.
     foreign: usize,
 }
 
@@ -143,7 +143,7 @@ impl Connections {
         let place = self.places.insert(Connection {
             connect_id,
             stamp,
-            // As its publishers know it.
+            // Normalized like the address in its publisher records.
             peer: Address::from(peer).into(),
             local,
             speaks: None,
@@ -167,13 +167,13 @@ impl Connections {
         slots[slot] = Some(ConnectionIndex::of(place));
     }
 
-    /// The slots that this one is among, and its place there.
+    /// The slot table for this kind of connection, and the connection's position in it.
     fn slots(&mut self, connect_id: ConnectId) -> (&mut Vec<Option<ConnectionIndex>>, usize) {
         let slots = &mut self.by_slot[usize::from(connect_id.is_foreign())];
         (slots, place_of(connect_id))
     }
 
-    /// The place of this very connection, not of one that had its slot before or has it now.
+    /// Finds exactly this connection, not an earlier or later one in the same slot.
     pub(super) fn place(&self, connect_id: ConnectId) -> Option<ConnectionIndex> {
         let slots = &self.by_slot[usize::from(connect_id.is_foreign())];
         let place = slots.get(place_of(connect_id)).copied().flatten()?;
@@ -200,12 +200,12 @@ impl Connections {
         self.places.len()
     }
 
-    /// How many of them do not come through the core's own ring.
+    /// The number of gateway connections, which are those that do not use Bolt.
     pub(super) fn foreign(&self) -> usize {
         self.foreign
     }
 
-    /// Each place from this one on, with the connection that is there.
+    /// Scans the table from `start`, including vacant positions.
     pub(super) fn places_from(
         &self,
         start: u64,

@@ -1,7 +1,7 @@
-//! Pushes that a client has not acknowledged yet, found by the request id of its answer.
+//! Unacknowledged pushes, indexed by request id.
 //!
-//! A request id is a place in this table and the generation of that place, so an answer that comes late, twice or from the
-//! wrong connection names a push that is no more, and counts for nothing.
+//! A request id consists of a table position and a generation. A response that is late, repeated or
+//! from the wrong connection therefore matches no push, and is ignored.
 
 use slab::Slab;
 
@@ -12,45 +12,46 @@ use crate::model::version::DatumVersion;
 use super::chain::{Chain, Link, Linked};
 use super::index::{ConnectionIndex, GroupIndex, PushIndex, TableIndex};
 
-/// Low bits of a request id: the place. What is left, below the sign, is its generation.
+/// The low bits of a request id hold the position. The others, below the sign bit, hold the
+/// generation.
 const PLACE_BITS: u32 = 22;
 const PLACE_MASK: u32 = (1 << PLACE_BITS) - 1;
 const GENERATIONS: u32 = 1 << (31 - PLACE_BITS);
 
 const _: () = assert!(limits::PUSHES_IN_FLIGHT_MAX < 1 << PLACE_BITS);
 
-/// One push on its way.
+/// An unacknowledged push.
 #[derive(Debug)]
 pub(super) struct InFlight {
     pub(super) sending: Sending,
-    /// When its last byte went to the kernel; a client's time to answer starts here.
+    /// When its last byte was written to the kernel. The response timeout starts then.
     pub(super) sent_at: Option<Instant>,
     generation: u32,
-    /// Where its connection lists it.
+    /// Its position in the connection's list.
     place: u32,
-    /// Its place among the pushes of its group.
+    /// Its links in the group's list.
     link: Link<PushIndex>,
 }
 
-/// What a push is about.
+/// The receiver and version of a push.
 #[derive(Clone, Debug)]
 pub(super) struct Sending {
-    /// The connection it went to.
+    /// The receiving connection.
     pub(super) connection: ConnectionIndex,
-    /// The group of which it lists subscribers.
+    /// The group whose subscribers it addresses.
     pub(super) group: GroupIndex,
-    /// What it shows.
+    /// The version that it carries.
     pub(super) version: DatumVersion,
-    /// Whether it is the group's change push, of which there is one at a time.
+    /// Whether it is the group's change push. A group has at most one in flight.
     pub(super) is_change: bool,
-    /// Since when its subscribers should have had it.
+    /// When the push became due.
     pub(super) due_since: Instant,
 }
 
-/// The request ids of a connection's pushes that wait for their acknowledgement.
+/// The request ids of a connection's unacknowledged pushes.
 pub(super) type Unacknowledged = Vec<u32>;
 
-/// All pushes of one core that wait for their acknowledgement.
+/// All unacknowledged pushes of one core.
 #[derive(Debug, Default)]
 pub(super) struct InFlights {
     slots: Slab<InFlight>,
@@ -64,7 +65,7 @@ impl Linked<PushIndex> for InFlight {
 }
 
 impl InFlights {
-    /// Whether as many are on their way as may be.
+    /// Whether the limit of pushes in flight is reached.
     pub(super) fn is_full(&self) -> bool {
         self.slots.len() >= limits::PUSHES_IN_FLIGHT_MAX
     }
@@ -73,7 +74,7 @@ impl InFlights {
         self.slots.len()
     }
 
-    /// Takes it in, lists it with its connection and its group, and gives its request id.
+    /// Adds a push, also to the lists of its connection and group. Returns its request id.
     pub(super) fn insert(
         &mut self,
         sending: Sending,
@@ -95,7 +96,7 @@ impl InFlights {
         request_id
     }
 
-    /// The push with this request id, if it went to this connection and still waits.
+    /// Finds a push, if it was sent to this connection and is still unacknowledged.
     pub(super) fn find(
         &mut self,
         connection: ConnectionIndex,
@@ -107,7 +108,7 @@ impl InFlights {
         is_it.then_some(push)
     }
 
-    /// Takes out one that is in flight, also of the lists of its connection and its group.
+    /// Removes a push that is in flight, also from the lists of its connection and group.
     pub(super) fn remove(
         &mut self,
         request_id: u32,
@@ -124,7 +125,8 @@ impl InFlights {
         push
     }
 
-    /// Takes one out whose connection and group have forgotten it.
+    /// Removes a push without updating the lists, because its connection and group are being
+    /// removed.
     pub(super) fn take(
         &mut self,
         connection: ConnectionIndex,
@@ -134,7 +136,7 @@ impl InFlights {
         Some(self.slots.remove((request_id & PLACE_MASK) as usize))
     }
 
-    /// The first push of a group, by its request id.
+    /// The request id of a group's first push.
     pub(super) fn first_of(&self, of_group: &Chain<PushIndex>) -> Option<u32> {
         let place = of_group.first()?.position();
         Some(self.slots[place].generation << PLACE_BITS | narrow(place))

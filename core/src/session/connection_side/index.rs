@@ -1,10 +1,11 @@
-//! Places in the tables of a session core, each table with a type of its own: a number of one is never taken for that of another.
+//! Typed indexes into the tables of a session core. An index of one table cannot be used with
+//! another.
 
 use std::num::NonZeroU32;
 
-/// Names the entries of a table.
+/// Identifies an entry of a table.
 pub(in crate::session) trait TableIndex: Copy {
-    /// Where the table has it.
+    /// The position in the table.
     fn position(self) -> usize;
 }
 
@@ -36,15 +37,15 @@ index!(
     ConnectionIndex
 );
 index!(
-    /// A part of a datum that somebody here subscribes to.
+    /// A topic.
     TopicIndex
 );
 index!(
-    /// Subscribers of one connection that get the same bytes.
+    /// A subscriber group.
     GroupIndex
 );
 index!(
-    /// A push on its way.
+    /// An unacknowledged push.
     PushIndex
 );
 

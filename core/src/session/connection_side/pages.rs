@@ -1,19 +1,20 @@
-//! A table of millions that grows a page at a time.
+//! A slab for millions of entries that grows one page at a time.
 //!
-//! One that doubles would copy gigabytes while its core serves nobody, hold them twice meanwhile, and never give them back.
+//! A slab that doubles would stall its core to copy gigabytes, need the memory twice meanwhile, and
+//! never release it.
 
 use std::ops::{Index, IndexMut};
 
 use slab::Slab;
 
-/// Entries of a page.
+/// The number of entries per page.
 const PAGE: usize = 4_096;
 
-/// Entries that keep their places while they are there.
+/// A table whose entries keep their position until they are removed.
 #[derive(Debug)]
 pub(super) struct Pages<T> {
     pages: Vec<Slab<T>>,
-    /// Those that are not full; the last is filled first.
+    /// The pages that are not full. The last is filled first.
     with_room: Vec<usize>,
     len: usize,
 }
@@ -33,7 +34,7 @@ impl<T> Pages<T> {
         self.len
     }
 
-    /// Adds one, and tells its place.
+    /// Adds an entry, and returns its position.
     pub(super) fn insert(&mut self, entry: T) -> usize {
         let number = self.with_room.pop().unwrap_or_else(|| {
             self.pages.push(Slab::new());
@@ -48,7 +49,7 @@ impl<T> Pages<T> {
         place
     }
 
-    /// Takes out one that is there. The memory of a page goes with its last entry, but for that of the first.
+    /// Removes an existing entry. Every page but the first is freed with its last entry.
     pub(super) fn remove(&mut self, place: usize) -> T {
         let number = place / PAGE;
         let page = &mut self.pages[number];
@@ -67,7 +68,7 @@ impl<T> Pages<T> {
         self.pages.get(place / PAGE)?.get(place % PAGE)
     }
 
-    /// Each place from this one on, with what is there.
+    /// Scans the table from `start`, including vacant positions.
     pub(super) fn places_from(&self, start: u64) -> impl Iterator<Item = (u64, Option<&T>)> {
         let start = usize::try_from(start).unwrap_or(usize::MAX);
         let pages = self.pages.split_last();
@@ -75,7 +76,7 @@ impl<T> Pages<T> {
         (start..end).map(|place| (place as u64, self.get(place)))
     }
 
-    /// All entries, each behind its place.
+    /// All entries with their positions.
     pub(super) fn iter(&self) -> impl Iterator<Item = (usize, &T)> {
         let places = self.places_from(0).enumerate();
         places.filter_map(|(place, (_, entry))| Some((place, entry?)))

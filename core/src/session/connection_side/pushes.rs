@@ -1,9 +1,12 @@
-//! Who on this core has to be told what: subscribers, what each was sent and what it acknowledged.
+//! Decides which subscriber of this core gets which push, and tracks what each has acknowledged.
 //!
-//! A *topic* is a part of a datum that somebody here subscribes to, with its newest body. A *group* is the subscribers of one
-//! connection that get the same bytes; it has at most one change push unacknowledged. There is no queue of pushes: that a
-//! group is behind its topic is a comparison of versions, so a newer body replaces an older one that still waits, for free. Who is
-//! looked at next is said by the agenda; what becomes of a push is in `delivery.rs`.
+//! A *topic* is a projection of a datum that has subscribers here, with its latest body. A *group*
+//! is the subscribers of one connection that receive the same bytes. It has at most one
+//! unacknowledged change push.
+//!
+//! There is no queue of pushes. A group is due a push when its version is below that of its topic,
+//! so a newer body replaces an older one that is still waiting, at no cost. The run queue picks the
+//! next topic, and `delivery.rs` handles the outcome of a push.
 
 mod agenda;
 mod body;
@@ -51,50 +54,50 @@ use super::in_flight::{InFlights, Sending};
 use super::index::{ConnectionIndex, GroupIndex, TableIndex, TopicIndex};
 use super::pages::Pages;
 
-/// What the table of contents has to do for the pushes.
+/// Work that the push scheduler leaves to the router.
 #[derive(Debug)]
 pub(in crate::session) enum Need {
-    /// Write this push to this connection.
+    /// Send this push on this connection.
     Push {
         connect_id: ConnectId,
         request_id: u32,
     },
-    /// Somebody here subscribes for the first time.
+    /// The topic has its first subscriber.
     Watch(TopicKey),
-    /// The last subscriber left.
+    /// The topic's last subscriber left.
     Unwatch(TopicKey),
-    /// The body was let go and is needed again.
+    /// The topic's body was dropped and is needed again.
     Body(TopicKey),
 }
 
-/// What became of the look at a group.
+/// The result of visiting a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Looked {
-    /// The group was pushed to, or needs nothing for now.
+    /// The group got a push, or needs none at the moment.
     Done,
-    /// A push is due for which there is no body.
+    /// A push is due, but the topic has no body.
     NoBody,
 }
 
-/// All subscribers of one core.
+/// The subscribers of one core, and their pushes.
 #[derive(Debug)]
 pub(super) struct Pushes {
     topics: Slab<Topic>,
     by_key: Table<TopicKey, TopicIndex>,
     groups: Pages<Group>,
-    /// How many sit in all groups together.
+    /// The totals over all groups.
     census: Census,
-    /// What they take of the node's memory.
+    /// Their share of the node's memory budget.
     share: Share,
-    /// The first group of a connection for a service, which leads to the others.
+    /// The head of the list of groups for each connection and service.
     by_service: Firsts,
     in_flight: InFlights,
-    /// Topics that have groups to be looked at.
+    /// The topics that have groups to visit.
     agenda: Chain<TopicIndex>,
     alarms: BinaryHeap<Reverse<(Instant, Alarm)>>,
     stopped: bool,
     highest: DatumVersion,
-    /// The data center that pushes name.
+    /// The name of the local data center, as it appears in pushes.
     segment: Name,
 }
 
@@ -124,7 +127,8 @@ impl Pushes {
         self.in_flight.len()
     }
 
-    /// Each place for a group from this one on, with the group that is there and its topic.
+    /// Scans the groups from position `start`, including vacant positions. Yields each group with
+    /// its topic.
     pub(super) fn places_from(
         &self,
         start: u64,
@@ -135,7 +139,8 @@ impl Pushes {
         })
     }
 
-    /// Each place for a topic from this one on, with the topic that is there and how many groups it has.
+    /// Scans the topics from position `start`, including vacant positions. Yields each topic with
+    /// its number of groups.
     pub(super) fn topics_from(
         &self,
         start: u64,
@@ -148,18 +153,18 @@ impl Pushes {
         })
     }
 
-    /// How many clients subscribe to this part.
+    /// The number of clients that subscribe to a topic.
     pub(super) fn clients_of(&self, key: &TopicKey) -> usize {
         let topic = self.by_key.get(key);
         topic.map_or(0, |topic| self.topics[topic.position()].groups.len())
     }
 
-    /// How many sit here.
+    /// The numbers of subscribers and configurators.
     pub(super) fn census(&self) -> Census {
         self.census
     }
 
-    /// What all of them take in memory.
+    /// The memory used by all topics and subscribers.
     pub(super) fn bytes(&self) -> usize {
         self.share.used()
     }
@@ -183,17 +188,17 @@ impl Pushes {
         self.by_key.contains_key(key)
     }
 
-    /// The newest version heard of this part.
+    /// The latest version received for a topic.
     pub(super) fn version(&self, key: &TopicKey) -> Option<DatumVersion> {
         self.topics[self.by_key.get(key)?.position()].version
     }
 
-    /// The highest version of a datum heard of.
+    /// The highest version received for any local service.
     pub(super) fn highest(&self) -> DatumVersion {
         self.highest
     }
 
-    /// What is shown to those who may not subscribe.
+    /// The topics of blocked subscribers.
     pub(super) fn hidden_topics(&self) -> Vec<TopicKey> {
         let topics = self.topics.iter().map(|(_, topic)| &topic.key);
         topics
@@ -202,7 +207,7 @@ impl Pushes {
             .collect()
     }
 
-    /// A connection is gone: what it had in flight and in groups goes with it.
+    /// Removes the groups and unacknowledged pushes of a closed connection.
     pub(super) fn forget(
         &mut self,
         connection: ConnectionIndex,
@@ -217,13 +222,13 @@ impl Pushes {
                 self.release_body(push.sending.group);
             }
         }
-        // The last first, as those of a service are found.
+        // Newest first, which is also the order of the groups of a service.
         for &group in groups.iter().rev() {
             self.remove_group(group, needs);
         }
     }
 
-    /// The newest body of a topic came. Older ones, and those of topics that nobody here watches any more, are dropped.
+    /// Stores a body and starts its fan-out. Ignores an outdated body, and one whose topic is gone.
     pub(super) fn on_body(
         &mut self,
         now: Instant,
@@ -256,7 +261,7 @@ impl Pushes {
         self.call(index);
     }
 
-    /// The connection has room again.
+    /// Resumes pushes to a connection whose send buffer has drained.
     pub(super) fn on_writable(
         &mut self,
         connections: &mut Connections,
@@ -267,7 +272,8 @@ impl Pushes {
         at.groups.iter().for_each(|&group| self.enqueue(group));
     }
 
-    /// The operator's switch: while stopped nothing is pushed; afterwards everyone gets what is newest then.
+    /// Sets the stop-push switch. Nothing is pushed while it is on. Afterwards, subscribers get the
+    /// latest version.
     pub(super) fn set_stopped(&mut self, stopped: bool) {
         let resumes = self.stopped && !stopped;
         self.stopped = stopped;
@@ -291,7 +297,7 @@ impl Pushes {
         self.alarms.peek().map(|Reverse((at, _))| *at)
     }
 
-    /// Rings what is due, then hands out one slice of pushes; the rest follows after others had their turn.
+    /// Fires the due timers, then sends one batch of pushes.
     pub(super) fn handle_timeout(
         &mut self,
         now: Now,
@@ -303,7 +309,7 @@ impl Pushes {
         self.work_off(now.monotonic, connections, stats, needs);
     }
 
-    /// Hands out one slice of pushes; the rest follows after others had their turn.
+    /// Sends one batch of pushes. The rest follows in later turns, after other work.
     fn work_off(
         &mut self,
         now: Instant,
@@ -324,7 +330,8 @@ impl Pushes {
         }
     }
 
-    /// Looks at so many groups of a topic at most, and tells at how many. A push of a long list counts as many looks.
+    /// Visits at most `visits_max` groups of a topic, and returns the number of visits. A push of a
+    /// long list counts as several.
     fn take_turn(
         &mut self,
         now: Instant,
@@ -356,7 +363,8 @@ impl Pushes {
         looks
     }
 
-    /// Groups that wait by themselves and groups of the fan-out come by turns: neither wait for all of the others.
+    /// Alternates between individually queued groups and the fan-out, so that neither starves the
+    /// other.
     fn next_group(&mut self, topic: TopicIndex) -> Option<GroupIndex> {
         let it = &mut self.topics[topic.position()];
         it.fanout_is_next = !it.fanout_is_next;
@@ -370,7 +378,7 @@ impl Pushes {
             .or_else(|| it.next_of_fanout())
     }
 
-    /// Pushes to a group what it is due, if nothing keeps that up.
+    /// Sends the push that a group is due, unless something holds it back.
     fn push_if_due(
         &mut self,
         now: Instant,
@@ -416,7 +424,7 @@ impl Pushes {
         Looked::Done
     }
 
-    /// Puts a push on its way.
+    /// Records a push as in flight, and queues it for the connection.
     fn send(
         &mut self,
         connections: &mut Connections,

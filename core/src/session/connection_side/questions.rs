@@ -14,16 +14,16 @@ use crate::query::{
 use super::connections::{Connection, Connections};
 use super::pushes::{Group, Pushes, Subscriber};
 
-/// What only the owner of the sockets knows of a connection.
+/// What only the transport knows about a connection.
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
-    /// Bytes received on it.
+    /// Bytes received.
     pub received_bytes: u64,
-    /// Bytes sent on it.
+    /// Bytes sent.
     pub sent_bytes: u64,
-    /// When it was heard last, in milliseconds since 1970, where that is noted.
+    /// When data was last received, in Unix milliseconds, if the transport records that.
     pub heard_ms: Option<u64>,
-    /// What the client told of itself when it connected.
+    /// What the client reported about itself when it connected.
     pub told: Introduction,
 }
 
@@ -88,7 +88,8 @@ impl ConnectionQueries<'_> {
         }
     }
 
-    /// Subscribers and configurators as they are found in all groups, for tests of the numbers that are kept.
+    /// Counts subscribers and configurators by scanning all groups, so that tests can check the
+    /// running totals.
     #[cfg(test)]
     pub(in crate::session) fn recount(&self) -> [u64; 2] {
         let mut found = [0; 2];
@@ -104,7 +105,7 @@ impl ConnectionQueries<'_> {
         found
     }
 
-    /// The subscribers, or the configurators.
+    /// One page of subscribers, or of configurators.
     fn subscriptions<T: Weigh>(
         &self,
         of: &Selection,
@@ -121,7 +122,7 @@ impl ConnectionQueries<'_> {
             gathered.look();
             let meant = held.filter(|(key, _)| {
                 let is_of_kind = (key.slice == topic::Slice::Config) == configurators;
-                // Who sees other data centers sits for each.
+                // A global subscriber also has one subscription per other data center.
                 is_of_kind && key.slice.center().is_none() && means_service(of, key)
             });
             let Some((key, group)) = meant else {

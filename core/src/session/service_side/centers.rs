@@ -18,20 +18,20 @@ use crate::support::tables::Seed;
 
 use super::interests::Interests;
 
-/// The other data centers.
+/// The lists of other data centers, for the services whose home is this core.
 #[derive(Debug)]
 pub(super) struct Centers {
     /// Seeds the hash tables of centers that are added later.
     seed: Seed,
-    /// What is watched there for services whose home is this core: other cores may hear sooner or later than this one which centers there are.
+    /// The interests by data center. Entries are created on demand, because other cores may learn
+    /// of a center earlier or later than this one.
     watched: BTreeMap<Name, Interests>,
-    /// What their lists take of the memory for what clients register, together and each.
+    /// The memory budget used by all lists. `weights` has the bytes of each.
     memory: Share,
     weights: BTreeMap<(Name, DataInfoId), usize>,
 }
 
 impl Centers {
-    /// None yet.
     pub(super) fn new(seed: Seed, rules: &Rules) -> Self {
         Self {
             seed,
@@ -41,7 +41,8 @@ impl Centers {
         }
     }
 
-    /// Whether there is memory for a list in the place of the one before. Then it is taken.
+    /// Reserves memory for a list that replaces the previous one. Returns false if the budget is
+    /// exhausted.
     pub(super) fn make_room(&mut self, told: &Told) -> bool {
         let weight = told.weight();
         let held = (Name::clone(&told.center), told.data_info_id.clone());
@@ -54,7 +55,7 @@ impl Centers {
         has_room
     }
 
-    /// A list is held no more.
+    /// Releases the memory of a list.
     pub(super) fn give_back(&mut self, center: &Name, data_info_id: &DataInfoId) {
         let held = (Name::clone(center), data_info_id.clone());
         let weight = self.weights.remove(&held).unwrap_or(0);
@@ -72,12 +73,12 @@ impl Centers {
             .min()
     }
 
-    /// Bytes of encoded lists that are held.
+    /// The size of the cached bodies.
     pub(super) fn held_bytes(&self) -> usize {
         self.watched.values().map(Interests::held_bytes).sum()
     }
 
-    /// Those of which something is due.
+    /// The data centers with a due timer.
     pub(super) fn due(&self, now: Instant) -> Vec<Name> {
         let is_due = |interests: &Interests| interests.next_timeout().is_some_and(|at| at <= now);
         let due = self.watched.iter();

@@ -1,7 +1,9 @@
-//! Which cores of this node want which part of which service, the session's view of these datums, and their encoded bodies.
+//! The services that this node's cores subscribe to, the session's views of their datums, and the
+//! encoded bodies.
 //!
-//! A view follows its owner by notices that carry the change itself; one that does not fit makes the session ask for the
-//! whole. A body is encoded once per version and part, however many subscribers and cores wait for it.
+//! A view follows the owner through notices that contain the changes. If a notice does not apply to
+//! the view's version, the session requests a snapshot. A body is encoded once per version and
+//! projection, however many subscribers and cores wait for it.
 
 mod view;
 
@@ -31,35 +33,37 @@ use crate::query::topic::Slice;
 use crate::session::options::Rules;
 use view::View;
 
-/// One service as the subscribers of this node see it.
+/// A service with subscribers on this node.
 #[derive(Debug)]
 struct Watched {
     view: Option<View>,
     interested: BTreeMap<Slice, BTreeSet<CoreId>>,
     bodies: BTreeMap<Slice, Body>,
-    /// Cores that wait for a first body, or for one they let go.
+    /// The cores that wait for a first body, or for one that they dropped.
     asking: BTreeSet<(Slice, CoreId)>,
     changed: bool,
-    /// Changes are merged until then: it was handed out lately, and there is a floor between two times, or it is long.
+    /// Changes are merged until this time, because of the minimum push interval or the size of the
+    /// last bodies.
     rests_until: Option<Instant>,
-    /// It changed again too soon, and is handed out then unless somebody asks before.
+    /// The service changed again too soon. Its bodies are sent at this time, unless a core requests
+    /// one earlier.
     postponed_until: Option<Instant>,
-    /// The owner was asked and has not answered.
+    /// A request to the owner is unanswered.
     asked_owner: bool,
-    /// Nobody here wants it: it is dropped then.
+    /// When the entry expires, if it has no subscribers.
     dropped_at: Option<Instant>,
 }
 
 #[derive(Debug)]
 struct Body {
     version: DatumVersion,
-    /// None when evicted: that this part has not changed since must still be known.
+    /// `None` after eviction. The entry stays to record that this version was already sent.
     bytes: Option<Bytes>,
-    /// How long it was before it was packed.
+    /// The size before compression.
     made_of: usize,
 }
 
-/// What the table of contents has to do for the interests.
+/// Work that the interests leave to the service side.
 #[derive(Debug)]
 pub(super) enum Need {
     Tell(ToData),
@@ -76,26 +80,27 @@ pub(super) enum Need {
 #[derive(Debug)]
 pub(super) struct Interests {
     watched: Table<DataInfoId, Watched>,
-    /// The same services in order.
+    /// The same services in ring order.
     roster: Roster,
-    /// Who is in their views.
+    /// The totals of the publishers in all views.
     viewed: Stock,
-    /// Services with something to hand out at the end of this turn, each once.
+    /// The services with bodies to send at the end of this turn, each listed once.
     changed: VecDeque<DataInfoId>,
-    /// Owners that were asked: when to ask again.
+    /// The retry times of requests to owners.
     unanswered: VecDeque<(Instant, DataInfoId)>,
-    /// Services nobody wants, each once, by when to tell the owner.
+    /// The services without subscribers, by the time at which the interest is cancelled.
     idle: BTreeSet<(Instant, DataInfoId)>,
-    /// Bodies in the order of their encoding, for the bound of the cache; some were replaced meanwhile.
+    /// The cached bodies in eviction order, oldest first. Some entries refer to replaced bodies.
     cached: VecDeque<(DataInfoId, Slice, DatumVersion)>,
-    /// Length of the bodies that are held.
+    /// The total size of the cached bodies.
     cached_bytes: usize,
     cached_bytes_max: usize,
-    /// Cores whose lane is full: they get the newest body when it is not.
+    /// The cores whose channel is full, and the topics that they missed. They get the latest bodies
+    /// when it has room.
     congested: BTreeMap<CoreId, BTreeSet<(DataInfoId, Slice)>>,
-    /// Shortest time between two changes of one service that subscribers are told; what comes sooner is merged.
+    /// The minimum time between two change pushes of one service. Changes in between are merged.
     floor: Duration,
-    /// Services that changed again too soon, each once, by when they may be handed out.
+    /// The services that changed again too soon, by the time at which their bodies may be sent.
     postponed: BTreeSet<(Instant, DataInfoId)>,
     worlds: Worlds,
 }
@@ -124,23 +129,23 @@ impl Interests {
         self.watched.is_empty()
     }
 
-    /// How many services are watched, and who is in their views.
+    /// The number of watched services, and the totals of the publishers in their views.
     pub(super) fn stock(&self) -> (usize, Stock) {
         (self.watched.len(), self.viewed)
     }
 
-    /// Bytes of encoded bodies that are held for late subscribers.
+    /// The size of the bodies that are cached for late subscribers.
     pub(super) fn held_bytes(&self) -> usize {
         self.cached_bytes
     }
 
-    /// The parts of a service that somebody at this node subscribes to.
+    /// The projections of a service that have subscribers on this node.
     pub(super) fn parts_of(&self, id: &DataInfoId) -> impl Iterator<Item = &Slice> {
         let watched = self.watched.get(id).into_iter();
         watched.flat_map(|watched| watched.interested.keys())
     }
 
-    /// The services watched here in the order of the ring, from this one on.
+    /// The watched services in ring order, starting at `first`.
     pub(super) fn services_from(
         &self,
         first: Option<&DataInfoId>,
@@ -148,7 +153,7 @@ impl Interests {
         self.roster.from(first)
     }
 
-    /// The lists that subscribers here are shown of services in this part of the ring, in order.
+    /// The lists that subscribers see of the services in this range of ring hashes, in ring order.
     pub(super) fn shown(&self, places: RangeInclusive<u64>) -> Vec<Shown> {
         let shown = self.roster.within(places).filter_map(|id| {
             let view = self.watched.get(id)?.view.as_ref()?;
@@ -163,18 +168,18 @@ impl Interests {
             .collect()
     }
 
-    /// Who is in the view, if the service is watched and known.
+    /// The publishers in the view, if the service is watched and has one.
     pub(super) fn listed(&self, data_info_id: &DataInfoId) -> Option<&Publishers> {
         Some(&self.watched.get(data_info_id)?.view.as_ref()?.publishers)
     }
 
-    /// The version of the view, if the service is watched and known.
+    /// The version of the view, if the service is watched and has one.
     pub(super) fn version(&self, data_info_id: &DataInfoId) -> Option<DatumVersion> {
         let view = self.watched.get(data_info_id)?.view.as_ref()?;
         Some(view.version)
     }
 
-    /// A core has subscribers of this part.
+    /// Records that a core has subscribers of a topic.
     pub(super) fn watch(
         &mut self,
         now: Instant,
@@ -207,7 +212,7 @@ impl Interests {
         }
     }
 
-    /// A core needs a body again.
+    /// Schedules a body for a core that dropped it.
     pub(super) fn body_wanted(&mut self, core: CoreId, data_info_id: DataInfoId, slice: Slice) {
         let Some(watched) = self.watched.get_mut(&data_info_id) else {
             return;
@@ -218,7 +223,8 @@ impl Interests {
         }
     }
 
-    /// A core's last subscriber of this part left. Its body stays: one that leaves and joins in turns costs no encoding.
+    /// Records that a core's last subscriber of a topic left. The body stays cached, so a client
+    /// that leaves and rejoins causes no encoding.
     pub(super) fn unwatch(
         &mut self,
         now: Instant,
@@ -244,7 +250,8 @@ impl Interests {
         }
     }
 
-    /// The owner says what changed.
+    /// Applies the changes from version `from` to `to`, or requests a snapshot if the view has
+    /// another version.
     pub(super) fn on_notice(
         &mut self,
         now: Instant,
@@ -265,7 +272,7 @@ impl Interests {
             return;
         }
         if from != view.version {
-            // One question at a time: its answer comes after this notice, or it is asked again when none comes.
+            // One request at a time: its response follows this notice, or the request is retried.
             if !watched.asked_owner {
                 self.ask_owner(now, data_info_id, needs);
             }
@@ -277,7 +284,7 @@ impl Interests {
         self.mark_changed(data_info_id);
     }
 
-    /// The owner says what there is. Older than what is held, it counts for nothing.
+    /// Replaces the view, unless the snapshot is not newer.
     pub(super) fn on_snapshot(
         &mut self,
         data_info_id: DataInfoId,
@@ -305,7 +312,7 @@ impl Interests {
         self.mark_changed(data_info_id);
     }
 
-    /// The owner says that the view is the newest.
+    /// Handles the owner's confirmation that the view is current.
     pub(super) fn on_unchanged(&mut self, data_info_id: DataInfoId, needs: &mut Vec<Need>) {
         match self.watched.get_mut(&data_info_id) {
             Some(watched) => watched.asked_owner = false,
@@ -313,19 +320,20 @@ impl Interests {
         }
     }
 
-    /// A lane has no room: its core gets the newest bodies when it has.
+    /// Holds back the bodies for a core whose channel is full.
     pub(super) fn on_congested(&mut self, core: CoreId) {
         self.congested.entry(core).or_default();
     }
 
-    /// The lane has room again.
+    /// Schedules the bodies that a core missed while its channel was full.
     pub(super) fn on_uncongested(&mut self, core: CoreId) {
         for (data_info_id, slice) in self.congested.remove(&core).into_iter().flatten() {
             self.body_wanted(core, data_info_id, slice);
         }
     }
 
-    /// Asks the owners of these services what they have, whether or not they were asked before.
+    /// Sends the interests in this range of ring hashes to their owners, even if a request is
+    /// pending.
     pub(super) fn ask_anew(
         &mut self,
         now: Instant,
@@ -362,7 +370,7 @@ impl Interests {
             if let Some(watched) = self.watched.get_mut(&data_info_id) {
                 watched.postponed_until = None;
             }
-            // Bounded by the services watched: each is in one of the two once.
+            // Bounded by the watched services: each is in `changed` or `postponed` at most once.
             self.changed.push_back(data_info_id);
         }
         while let Some(data_info_id) = self.changed.pop_front() {
@@ -375,7 +383,8 @@ impl Interests {
         self.drop_idle(now.monotonic, needs);
     }
 
-    /// Whether the service was handed out too short a time ago. Nobody who asks waits for that.
+    /// Postpones a service whose bodies were sent too recently, unless a core is waiting for one.
+    /// Returns whether it did.
     fn postpone(&mut self, now: Instant, data_info_id: &DataInfoId) -> bool {
         let Some(watched) = self.watched.get_mut(data_info_id) else {
             return false;
@@ -399,7 +408,7 @@ impl Interests {
             .map_or(DatumVersion::NOTHING_KNOWN, |view| view.version);
         if !watched.asked_owner {
             watched.asked_owner = true;
-            // Bounded by the services watched: each is asked about once at a time.
+            // Bounded by the watched services: each has at most one pending request.
             self.unanswered
                 .push_back((now + limits::RESEND_AFTER, data_info_id.clone()));
         }
@@ -414,7 +423,7 @@ impl Interests {
         let Some(watched) = self.watched.get_mut(&data_info_id) else {
             return;
         };
-        // Bounded by the services watched: each is in one of the two once.
+        // Bounded by the watched services: each is in `changed` or `postponed` at most once.
         if !std::mem::replace(&mut watched.changed, true) {
             self.changed.push_back(data_info_id);
         } else if !watched.asking.is_empty()
@@ -425,8 +434,11 @@ impl Interests {
         }
     }
 
-    /// Sends each part that is newer than its last body to all cores that want it, and the others to those that ask. While changes are merged that
-    /// cost much, who asks gets what all others have, and the next one with them.
+    /// Sends each changed projection to all interested cores, and each unchanged one to the cores
+    /// that requested it.
+    ///
+    /// While the changes of a large list are being merged, a requesting core gets the body that the
+    /// others already have, and the next one together with them.
     fn hand_out(
         &mut self,
         now: Instant,
@@ -560,7 +572,7 @@ impl Body {
         }
     }
 
-    /// Whether another in its place is put off for a while.
+    /// Whether the body is cached, and large enough to delay encoding its successor.
     fn costs_much(&self) -> bool {
         self.bytes.is_some() && !pause_after(self.made_of).is_zero()
     }
@@ -570,19 +582,19 @@ impl Body {
     }
 }
 
-/// How long changes of a list are merged after so many bytes of it were encoded.
+/// How long the changes of a list are merged after this many bytes of it were encoded.
 fn pause_after(bytes: usize) -> Duration {
     Duration::from_millis((bytes / limits::LIST_BYTES_PER_MS) as u64)
 }
 
-/// The owner counts this session among those who watch a service, and it does not.
+/// Cancels an interest that the owner has recorded but this session does not have.
 fn tell_no_interest(data_info_id: DataInfoId, needs: &mut Vec<Need>) {
     needs.push(Need::Tell(ToData::NoInterest { data_info_id }));
 }
 
 impl Watched {
-    /// What is told of a part in a version that was not told yet, and how long it was before it was packed. Who takes it packed costs no encoding where
-    /// others were told the same.
+    /// Builds a body, and returns it with its size before compression. A compressed body reuses the
+    /// cached uncompressed one of the same version.
     fn body_of(
         &self,
         slice: &Slice,
@@ -600,7 +612,7 @@ impl Watched {
         (packed::pack(bytes.clone()), bytes.len())
     }
 
-    /// Of a part that nobody wants only a body is kept, while there is room for it.
+    /// Removes the entry of a projection that has neither subscribers nor a cached body.
     fn forget_unwanted(&mut self, slice: &Slice) {
         let is_gone = |body: &Body| body.bytes.is_none();
         if !self.interested.contains_key(slice) && self.bodies.get(slice).is_some_and(is_gone) {

@@ -48,7 +48,7 @@ impl ServiceQueries<'_> {
             return gathered.until(next);
         }
         for id in self.registrations.services_from(first) {
-            // Only the service at which the last slice ended is begun in the middle.
+            // Only the service at which the previous page ended is resumed in the middle.
             let within = if first == Some(id) { within } else { 0 };
             if let Some(next) = self.gather_publishers(of, id, within, &mut gathered) {
                 return gathered.until(Some(next));
@@ -57,7 +57,8 @@ impl ServiceQueries<'_> {
         gathered.until(None)
     }
 
-    /// Gathers the publishers of one service from this place on; says where the next slice goes on if this one is full.
+    /// Adds the publishers of one service, starting at a position. Returns the next cursor if the
+    /// page fills up.
     fn gather_publishers(
         &self,
         of: &Selection,
@@ -116,7 +117,7 @@ impl ServiceQueries<'_> {
     }
 }
 
-/// Where a walk over services goes on: from which, and from which place within it.
+/// The service, and the position within it, at which a scan continues.
 fn service_of(after: &Cursor) -> (Option<&DataInfoId>, u64) {
     match after {
         Cursor::Service {

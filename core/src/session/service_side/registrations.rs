@@ -1,8 +1,9 @@
-//! What the clients of this node publish, kept at the home core of each service: the node's word towards the owner shards.
+//! The publishers of this node's clients, stored on the home core of each service and forwarded to
+//! its owner.
 //!
-//! A registration is known here before its owner has it, is sent again until the owner says so, and leaves when its client
-//! takes it back or its connection ends. A close removes only what that very connection still holds: a reconnect usually
-//! arrives before the close of the connection it replaces.
+//! A registration is recorded here first, and is resent until the owner confirms it. It is removed
+//! when the client unregisters or its connection closes. A close removes only what that connection
+//! still holds, because a reconnect usually arrives before the close of the old connection.
 
 mod ledger;
 mod service;
@@ -30,7 +31,7 @@ use ledger::{Ledger, Noted, Withdrawn};
 use service::Service;
 use unconfirmed::{Change, Changes, Unconfirmed};
 
-/// A client that waits for its answer.
+/// A request that has not been answered yet.
 #[derive(Debug)]
 pub(super) struct Waiting {
     pub(super) asked: Asked,
@@ -69,7 +70,7 @@ impl Waiting {
     }
 }
 
-/// What the table of contents has to do for the registrations.
+/// Work that the registrations leave to the service side.
 #[derive(Debug)]
 pub(super) enum Need {
     Answer {
@@ -84,15 +85,15 @@ pub(super) enum Need {
 pub(super) struct Registrations {
     ledger: Ledger,
     changes: Changes,
-    /// Connections that we ended, and until when their publishers await their client.
+    /// The connections that the server closed, by the end of their grace period.
     graces: VecDeque<(Instant, ConnectId)>,
-    /// The node is stopping: its clients are on their way to others, nothing of theirs is removed.
+    /// The node is shutting down. Its clients move to other nodes, so their publishers stay.
     draining: bool,
-    /// An owner has confirmed something since timers were looked at.
+    /// An owner has confirmed a change since the timers last ran.
     has_confirmed: bool,
-    /// Owners count as at work until then.
+    /// Owners count as making progress until this time.
     confirms_until: Instant,
-    /// How long the publishers of a connection that we ended await their client.
+    /// How long publishers stay after the server closes their connection.
     grace: Duration,
 }
 
@@ -113,12 +114,12 @@ impl Registrations {
         self.ledger.count()
     }
 
-    /// What all that is published takes in memory.
+    /// The memory used by all publishers.
     pub(super) fn bytes(&self) -> usize {
         self.ledger.bytes()
     }
 
-    /// The places for publishers of this service from this one on, each with who is there.
+    /// Scans the publishers of a service from a position, including vacant positions.
     pub(super) fn of_service_from(
         &self,
         data_info_id: &DataInfoId,
@@ -128,7 +129,7 @@ impl Registrations {
         service.flat_map(move |service| service.places_from(place))
     }
 
-    /// What stands of this service, in no order.
+    /// The active publishers of a service, in no particular order.
     pub(super) fn standing(
         &self,
         data_info_id: &DataInfoId,
@@ -137,12 +138,12 @@ impl Registrations {
         service.flat_map(Service::publishers)
     }
 
-    /// How many publishers this service has here.
+    /// The number of publishers of a service on this node.
     pub(super) fn count_of(&self, data_info_id: &DataInfoId) -> usize {
         self.ledger.service(data_info_id).map_or(0, Service::len)
     }
 
-    /// The services that have registrations here in the order of the ring, from this one on.
+    /// The services with registrations in ring order, starting at `first`.
     pub(super) fn services_from(
         &self,
         first: Option<&DataInfoId>,
@@ -150,7 +151,7 @@ impl Registrations {
         self.ledger.services_from(first)
     }
 
-    /// Those of them whose place on the ring is one of these.
+    /// The services with registrations in this range of ring hashes.
     pub(super) fn services_within(
         &self,
         places: RangeInclusive<u64>,
@@ -158,7 +159,7 @@ impl Registrations {
         self.ledger.services_within(places)
     }
 
-    /// Publishers whose connections we ended, and which await their clients.
+    /// The number of publishers in a grace period.
     pub(super) fn in_grace(&self) -> usize {
         let ended = self.graces.iter();
         ended
@@ -166,7 +167,7 @@ impl Registrations {
             .sum()
     }
 
-    /// Has the memory fetch what [`Self::register`] will need.
+    /// Prefetches the memory that [`Self::register`] will need.
     pub(super) fn look_at(&self, publishes: [Option<Publish<'_>>; LOOKED_AT]) {
         self.ledger.look_at(publishes);
     }
@@ -198,7 +199,8 @@ impl Registrations {
         if !stands {
             stats.registrations_stale += 1;
             let standing = self.ledger.find(data_info_id, &publisher.register_id);
-            // What stands in its place may be on its way to the owner, and nobody waits for that any more.
+            // The active claim may be unconfirmed with no request waiting for it. Then this request
+            // waits.
             let told = standing.and_then(|it| self.changes.find(it.told));
             match told.filter(|change| change.waiting.is_none()) {
                 Some(change) => change.waiting = Some(waiting),
@@ -223,7 +225,8 @@ impl Registrations {
         Some(token)
     }
 
-    /// A client takes a publisher back, whoever holds it, if its word is the newest.
+    /// Unregisters a publisher, whichever connection holds it, unless the active claim outranks the
+    /// request.
     pub(super) fn unregister(
         &mut self,
         mut waiting: Waiting,
@@ -243,7 +246,7 @@ impl Registrations {
         if is_newest {
             self.ledger.strike_out(&data_info_id, &register_id);
         } else {
-            // A newer connection's stands; that of this one goes.
+            // The claim of a newer connection stays. Only this connection's claim is removed.
             self.ledger
                 .withdraw(connect_id, &data_info_id, &register_id);
             self.ledger
@@ -265,7 +268,7 @@ impl Registrations {
         self.tell_removed(data_info_id, register_id, removal, Some(waiting), needs);
     }
 
-    /// The owner has it, or says why it does not show it.
+    /// Handles the owner's confirmation or rejection of a change.
     pub(super) fn on_done(&mut self, token: Token, refused: Option<Denial>, needs: &mut Vec<Need>) {
         self.has_confirmed = true;
         let Some(change) = self.changes.take(token) else {
@@ -278,7 +281,7 @@ impl Registrations {
         }
     }
 
-    /// The owner has no room for it: nothing is changed by it, and the client may ask again.
+    /// The owner hit a limit. The change is rolled back, and the client may retry.
     fn on_no_room(
         &mut self,
         token: Token,
@@ -295,7 +298,8 @@ impl Registrations {
             needs.push(waiting.refused(data_info_id, bound.into()));
             return;
         }
-        // Its client believes it taken and does not ask again. So the owner is told again, as if it had been silent, until it has room.
+        // The client was already answered and will not retry. So the change is resent as after a
+        // timeout, until the owner has room.
         let again = self.changes.next_token();
         if self
             .ledger
@@ -307,7 +311,7 @@ impl Registrations {
         }
     }
 
-    /// Something that was removed forbids to show it.
+    /// The owner rejected the registration because of a tombstone.
     fn on_forbidden(
         &mut self,
         token: Token,
@@ -327,7 +331,8 @@ impl Registrations {
         }
     }
 
-    /// Nobody waits for the answer, so nobody will ask again: what stands is told as declared after the removal that forbids it.
+    /// Resends the active claim with a precedence above the tombstone. The client was already
+    /// answered, so it will not retry.
     fn tell_again(
         &mut self,
         data_info_id: DataInfoId,
@@ -350,7 +355,8 @@ impl Registrations {
         }
     }
 
-    /// A connection ended. What it still holds goes now, or after a grace if the end was our doing.
+    /// Removes the claims of a closed connection: at once, or after a grace period if the server
+    /// closed it.
     pub(super) fn on_closed(
         &mut self,
         now: Instant,
@@ -362,8 +368,10 @@ impl Registrations {
             _ if self.draining => {}
             EndedBy::Peer | EndedBy::Silence => self.remove_all_of(connect_id, true, needs),
             EndedBy::Us if self.ledger.count_declared(connect_id) == 0 => {}
-            // All it declared stays: which of a client's connections is the later cannot be told for certain.
-            // Bounded by the publishers that are kept: only who has some is awaited.
+            // All its claims stay, because it is not certain which of a client's connections is the
+            // newer.
+            // Bounded by the stored publishers: only a connection that has some gets a grace
+            // period.
             EndedBy::Us => {
                 let grace = if connect_id.is_foreign() {
                     self.grace.max(limits::NACOS_GRACE_MIN)
@@ -377,7 +385,8 @@ impl Registrations {
         }
     }
 
-    /// A client takes back what this connection of it declared; what others declare under the id stays, and takes its place in the same change.
+    /// Withdraws one connection's claim on an id. A claim of another connection takes over in the
+    /// same change.
     pub(super) fn take_back(
         &mut self,
         mut waiting: Waiting,
@@ -396,7 +405,7 @@ impl Registrations {
         self.withdraw(connect_id, data_info_id, register_id, false, needs);
     }
 
-    /// What these clients published on connections that we ended goes: they are not awaited any more.
+    /// Removes the publishers of these clients that are in a grace period.
     pub(super) fn expel(&mut self, clients: &Clients, needs: &mut Vec<Need>) {
         let ended = self.graces.iter().map(|&(_, connect_id)| connect_id);
         for connect_id in ended.collect::<Vec<_>>() {
@@ -404,7 +413,7 @@ impl Registrations {
         }
     }
 
-    /// How many publishers these clients have on connections that we ended.
+    /// Counts the publishers of these clients that are in a grace period.
     pub(super) fn in_grace_of(&self, clients: &Clients) -> usize {
         let ended = self.graces.iter();
         ended
@@ -412,7 +421,7 @@ impl Registrations {
             .sum()
     }
 
-    /// What this connection published for these clients goes. Says how many publishers.
+    /// Removes the publishers that a connection holds for these clients. Returns their number.
     pub(super) fn take_off(
         &mut self,
         connect_id: ConnectId,
@@ -430,13 +439,13 @@ impl Registrations {
         count
     }
 
-    /// Everything is declared by this session in another life from here on.
+    /// Moves all claims to a new incarnation of this session.
     pub(super) fn live_anew(&mut self, incarnation: u64) {
         let is_awaited = |token| self.changes.have(token);
         self.ledger.live_anew(incarnation, is_awaited);
     }
 
-    /// The order of what stands under an id, if its owner has confirmed it to this life of the session.
+    /// The precedence of the active claim, if the owner has confirmed it to this incarnation.
     pub(super) fn confirmed(
         &self,
         data_info_id: &DataInfoId,
@@ -447,20 +456,20 @@ impl Registrations {
         is_confirmed.then_some(standing.publisher.order)
     }
 
-    /// The node stops.
+    /// Stops removing the publishers of closed connections, because the node is shutting down.
     pub(super) fn drain(&mut self) {
         self.draining = true;
         self.graces.clear();
     }
 
-    /// Everything that this connection declared goes: all it holds, and its claims on what others hold.
+    /// Removes all claims of a connection, active or not.
     fn remove_all_of(&mut self, connect_id: ConnectId, may_return: bool, needs: &mut Vec<Need>) {
         for (register_id, data_info_id) in self.ledger.take_declared(connect_id) {
             self.withdraw(connect_id, data_info_id, register_id, may_return, needs);
         }
     }
 
-    /// What a connection declared under an id counts no more.
+    /// Removes a connection's claim, and notifies the owner if it was the active one.
     fn withdraw(
         &mut self,
         connect_id: ConnectId,
@@ -537,7 +546,7 @@ impl Registrations {
         }));
     }
 
-    /// What owners of these services have not confirmed is told as it stands.
+    /// Resends the unconfirmed changes of the selected services, built from the current state.
     pub(super) fn tell_anew(
         &mut self,
         is_meant: impl Fn(&DataInfoId) -> bool,
@@ -550,8 +559,11 @@ impl Registrations {
         }
     }
 
-    /// The owner has not confirmed it in time: the client is answered, for this session keeps the registration. The owner is told again if none has
-    /// confirmed anything lately: else it is at work on much, and would have twice as much. But what was lost is told again however busy all are.
+    /// Handles a change that the owner has not confirmed in time.
+    ///
+    /// The client is answered, because this session keeps the registration. The change is resent
+    /// only if no owner has confirmed anything recently: resending to a busy owner would double its
+    /// load. After `OVERDUE_MAX` timeouts it is resent anyway, in case it was lost.
     fn resend(&mut self, now: Instant, token: Token, needs: &mut Vec<Need>) {
         let Some(unconfirmed) = self.changes.find(token) else {
             return;
@@ -575,8 +587,8 @@ impl Registrations {
         }
     }
 
-    /// A change that its owner has not confirmed, as it stands; nothing if it was taken back, or told again, meanwhile: that is pending on its
-    /// own.
+    /// Rebuilds the message of an unconfirmed change from the current state. Returns `None` if the
+    /// registration was removed or resent meanwhile, which is a pending change of its own.
     fn word_on(&mut self, token: Token) -> Option<ToData> {
         let unconfirmed = self.changes.find(token)?;
         let data_info_id = unconfirmed.data_info_id.clone();
@@ -593,7 +605,7 @@ impl Registrations {
             }
             Change::Remove(removal) => {
                 let mut removal = removal.clone();
-                // The successor of its first telling may have gone meanwhile, and what was told later must not be taken out.
+                // The original successor may be gone, and a later registration must not be removed.
                 removal.successor = standing.map(|standing| Arc::clone(&standing.publisher));
                 Some(ToData::Remove {
                     data_info_id,

@@ -1,15 +1,16 @@
-//! The services of a table in an order of their own, for those who walk them a slice at a time.
+//! An ordered index of the services of a hash table, for scans that proceed page by page.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use crate::model::names::DataInfoId;
 
-/// Services in the order of their places on the ring. A hash table has no order that outlives its growth; this one is touched only when a
-/// service comes or goes, not when it changes.
+/// Services in ring order. The order of a hash table changes when it grows. This index changes only
+/// when a service is added or removed.
 #[derive(Debug, Default)]
 pub(super) struct Roster {
-    /// The place on the ring stands beside each id, so that finding one looks at hardly any other. No id comes before all that have that place.
+    /// The ring hash is stored inline, so a lookup rarely dereferences other ids. `None` sorts
+    /// first, and serves as a range bound.
     services: BTreeSet<(u64, Option<DataInfoId>)>,
 }
 
@@ -22,7 +23,7 @@ impl Roster {
         self.services.remove(&entry(id));
     }
 
-    /// This service, if it is here, and all that follow it; all there are without one.
+    /// The services starting at `first`, or all if it is `None`.
     pub(super) fn from(&self, first: Option<&DataInfoId>) -> impl Iterator<Item = &DataInfoId> {
         let services = match first {
             Some(first) => self.services.range(entry(first)..),
@@ -31,7 +32,7 @@ impl Roster {
         services.filter_map(|(_, id)| id.as_ref())
     }
 
-    /// Those whose place on the ring is one of these.
+    /// The services in this range of ring hashes.
     pub(super) fn within(&self, places: RangeInclusive<u64>) -> impl Iterator<Item = &DataInfoId> {
         let services = self.services.range((*places.start(), None)..);
         let services = services.take_while(move |(place, _)| place <= places.end());
@@ -43,7 +44,7 @@ fn entry(id: &DataInfoId) -> (u64, Option<DataInfoId>) {
     (id.ring_hash(), Some(id.clone()))
 }
 
-/// What stands in either of two such walks, each once and in their order.
+/// The union of two scans in ring order, without duplicates.
 pub(super) fn merged<'a>(
     one: impl Iterator<Item = &'a DataInfoId>,
     other: impl Iterator<Item = &'a DataInfoId>,

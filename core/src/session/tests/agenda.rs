@@ -1,4 +1,4 @@
-//! Who is pushed to next: services have turns, and so have the subscribers of one service.
+//! Push scheduling: services take turns, and so do the subscribers of one service.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,8 @@ use super::node::{Node, Push, ZONE, declared};
 use crate::model::names::{ConnectId, Scope};
 use crate::session::request::Request;
 
-/// A service with a thousand subscribers that changes with every turn, and whose pushes are acknowledged one turn late.
+/// A service with a thousand subscribers that changes in every turn. Its pushes are acknowledged
+/// one turn late.
 struct Hot {
     node: Node,
     publisher: ConnectId,
@@ -31,7 +32,7 @@ impl Hot {
         }
     }
 
-    /// One turn, and what it pushed.
+    /// Runs one turn, and returns its pushes.
     fn turn(&mut self) -> &[Push] {
         self.changes += 1;
         let text = self.changes.to_string();

@@ -1,4 +1,4 @@
-//! Applications behind one address: an operator takes one of them off and on, and the others hear nothing of it.
+//! Applications that share an address: disabling or enabling one does not affect the others.
 
 use std::net::IpAddr;
 
@@ -13,13 +13,13 @@ use crate::session::{EndedBy, Event};
 
 const SHARED: [u8; 4] = [10, 1, 1, 1];
 
-/// A connection of the shared address.
+/// Opens a connection from the shared address.
 fn open(node: &mut Node, core: u16, port: u16) -> ConnectId {
     let shared = IpAddr::from(SHARED);
     node.open_from(core, &format!("{shared}:{port}"))
 }
 
-/// What this application says of the registration that has its name.
+/// The registration of this application, with its name as the id.
 fn said(app: &str, id: &str, version: i64) -> Declared {
     Declared {
         app: app.into(),

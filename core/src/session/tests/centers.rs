@@ -1,4 +1,4 @@
-//! What subscribers see of other data centers, and when.
+//! The lists of other data centers: which subscribers receive them, and when.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::support::budget::Budget;
 
 const OWN: &str = crate::model::names::DEFAULT_DATA_CENTER;
 
-/// Operators name this center, or take it back.
+/// The command that adds or removes a data center.
 fn name(node: &mut Node, center: &str, is_there: bool) {
     let command = command(node, center, is_there);
     node.tell_all(|| Event::Meta(command.clone()));
@@ -47,7 +47,7 @@ fn node_with(cores: u16, centers: &[&str]) -> Node {
     node
 }
 
-/// A center tells who publishes a service there.
+/// Delivers the list of a service from another data center.
 fn tell(node: &mut Node, center: &str, id: &str, version: u64, texts: &[&str]) {
     let home = node.session(0).home(&service(id));
     let told = Told {
@@ -64,7 +64,7 @@ fn look_everywhere(node: &mut Node, on: ConnectId, id: &str, register_id: &str) 
     node.subscribe_in(Scope::Global, ZONE, on, id, register_id);
 }
 
-/// Which center, which version, who is there.
+/// The data center, version and publishers of each push.
 fn seen(pushes: &[Push]) -> Vec<(&str, i64, Vec<&str>)> {
     let seen = pushes.iter().map(|push| {
         let texts = push.zones.values().flatten().map(String::as_str);
@@ -140,7 +140,7 @@ fn a_list_for_which_there_is_no_memory_changes_nothing_until_there_is() {
     assert_eq!(node.stats().center_lists_refused, 1);
     tell(&mut node, "west", "other", 73, &[]);
     tell(&mut node, "west", "s", 74, &[&long]);
-    // Changes of a list that was so long are merged for a moment.
+    // After such a long list, changes are merged briefly.
     node.pass(Duration::from_secs(1));
     assert_eq!(node.delivered().len(), 2);
 }

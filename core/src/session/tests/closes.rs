@@ -1,4 +1,4 @@
-//! What the end of a connection takes with it, by whose doing it was.
+//! What closing a connection removes, depending on the cause.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A session among others: what it tells whoever takes a slot over.
+//! A session in a cluster: what it sends to the new owner of a slot.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ const NOW: Now = Now {
     wall_ms: 1_800_000_000_000,
 };
 
-/// Everything that the session said to owners, and the connection of its only client.
+/// A session with one client, and all messages that it sent to owners.
 struct Among {
     session: Session,
     client: ConnectId,
@@ -41,7 +41,7 @@ struct Among {
 }
 
 impl Among {
-    /// A client subscribes to a service that another node owns, and publishes it.
+    /// The client subscribes to a service that another node owns, and publishes it.
     fn publishing() -> Self {
         let core = CoreId(0);
         let place = Place::alone(Member { node: HERE, core }, LIFE.0, 1);
@@ -121,7 +121,7 @@ impl Among {
         }));
     }
 
-    /// Nothing happens but what the session has set itself to do.
+    /// Advances the time, and runs only the session's own timers.
     fn pass(&mut self, time: Duration) {
         let end = self.now.monotonic + time;
         while let Some(due) = self.session.next_timeout().filter(|due| *due <= end) {
@@ -131,7 +131,7 @@ impl Among {
         self.now.monotonic = end;
     }
 
-    /// The owner says something.
+    /// Delivers a message from the owner.
     fn answer(&mut self, message: ToSession) {
         let parcel = Parcel {
             incarnation: self.life,
@@ -146,7 +146,7 @@ impl Among {
         });
     }
 
-    /// What was told last of the publisher.
+    /// The latest change of the publisher that was sent to the owner.
     fn put(&self) -> (Token, Arc<Publisher>) {
         let mut said = self.said.iter().rev();
         let put = said.find_map(|(_, content)| match content {
@@ -166,7 +166,7 @@ impl Among {
         });
     }
 
-    /// Subscribers here see the publisher, and then see it no more.
+    /// The publisher appears in the view, and then disappears.
     fn lose(&mut self) {
         let (_, publisher) = self.put();
         let [shown, gone] = [7, 8].map(DatumVersion::new);
@@ -183,7 +183,7 @@ impl Among {
         });
     }
 
-    /// Another node has the slot from here on; this one hands over to it what it has.
+    /// Moves the slot to another node with a complete handover.
     fn give_to_next(&mut self, from: Option<NodeId>) {
         self.row.owner = NEXT;
         self.row.counter = self.row.counter.next();
@@ -198,13 +198,13 @@ impl Among {
         self.hear(Event::Table(table));
     }
 
-    /// Another node takes the slot over: what it is told.
+    /// Moves the slot to another node, and returns the resync that it receives.
     fn declared_to_next(&mut self) -> Declare {
         self.give_to_next(None);
         self.take_declared().expect("it has a claim")
     }
 
-    /// What the next owner was told that clients here publish.
+    /// The claims in the resync to the next owner.
     fn take_declared(&mut self) -> Option<Declare> {
         let of_slot = |(node, content): (NodeId, Content)| match content {
             Content::Declare(declare) if node == NEXT => Some(declare),

@@ -1,4 +1,4 @@
-//! Subscribers that come, go and come again while pushes are on their way.
+//! Subscribers that join, leave and rejoin while pushes are in flight.
 
 use super::node::Node;
 use crate::model::names::Scope;

@@ -1,4 +1,4 @@
-//! What a home core watches, for how long, and what it keeps.
+//! What a home core watches, for how long, and what it caches.
 
 use std::time::Duration;
 

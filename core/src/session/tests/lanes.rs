@@ -1,4 +1,4 @@
-//! Cores that wait for each other: credit, parked requests, lanes without room.
+//! Flow control between cores: credit, parked requests and full channels.
 
 use super::node::{Node, ZONE, declared, service};
 use crate::limits;

@@ -1,4 +1,4 @@
-//! A whole node without its sockets: the session and data machines of every core, and lanes that deliver at once.
+//! A test node without sockets: one engine per core, and channels that deliver at once.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -24,39 +24,39 @@ use crate::session::{EndedBy, Event, Place, Rules, Session};
 use crate::stats::Stats;
 use crate::support::tables::Seed;
 
-/// The zone of everybody who names no other.
+/// The default zone of test clients.
 pub(super) const ZONE: &str = "zone-a";
 
 pub(super) struct Node {
     pub(super) now: Now,
     pub(super) engines: Vec<Engine<OwnerFaults>>,
-    /// Messages to owners are lost.
+    /// Drops the messages to owners.
     pub(super) owner_is_silent: bool,
-    /// What owners would say is lost.
+    /// Drops the messages from owners.
     pub(super) owner_is_mute: bool,
-    /// Connections whose window is full.
+    /// The connections whose send buffer is full.
     pub(super) full: BTreeSet<ConnectId>,
-    /// Pushes stay in the node's own queue: nobody says that they are sent.
+    /// Pushes are never reported as written to the kernel.
     pub(super) kernel_is_stuck: bool,
     pub(super) answers: Vec<(ConnectId, Answer)>,
     pub(super) pushes: Vec<Push>,
     pub(super) closed: Vec<ConnectId>,
-    /// Clients that operators took off.
+    /// The clients whose registrations operators dropped.
     pub(super) taken_off: Vec<SocketAddr>,
     pub(super) resumed: Vec<ConnectId>,
-    /// What it wants to be told by other data centers.
+    /// The subscriptions in other data centers.
     pub(super) followed: BTreeSet<(Name, DataInfoId)>,
     pub(super) to_owners: Vec<ToData>,
-    /// How many bodies went from core to core.
+    /// The number of bodies sent between cores.
     pub(super) bodies_sent: usize,
-    /// How long the last push was.
+    /// The size of the latest push.
     pub(super) push_bytes: usize,
     pub(super) lanes: VecDeque<(CoreId, CoreId, Lane)>,
-    /// Lanes that deliver nothing for now.
+    /// Pauses all channels between cores.
     pub(super) lanes_are_held: bool,
-    /// A core that takes nothing from its lanes for now.
+    /// A core that does not read its channels.
     pub(super) silent: Option<CoreId>,
-    /// What clients were told.
+    /// The pushes recorded by `settle_recording`.
     pub(super) history: Vec<Push>,
     slots: u32,
 }
@@ -87,24 +87,24 @@ impl Observer for OwnerFaults {
     }
 }
 
-/// A push as its client reads it.
+/// A push as its client decodes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Push {
     pub(super) connect_id: ConnectId,
     pub(super) request_id: u32,
     pub(super) version: i64,
     pub(super) scope: String,
-    /// The data center that it tells of.
+    /// The data center of the list.
     pub(super) segment: String,
     pub(super) register_ids: Vec<String>,
-    /// The texts by zone.
+    /// The published strings by zone.
     pub(super) zones: BTreeMap<String, Vec<String>>,
-    /// An operator's value.
+    /// A configuration value.
     pub(super) value: Option<String>,
 }
 
 impl Push {
-    /// The texts of the usual zone.
+    /// The published strings of the default zone.
     pub(super) fn texts(&self) -> Vec<&str> {
         let texts = self.zones.get(ZONE).into_iter().flatten();
         texts.map(String::as_str).collect()
@@ -120,7 +120,7 @@ impl Node {
         Self::with_lists_of(cores, rules, limits::LIST_BYTES)
     }
 
-    /// One where the list of a service may come to so many bytes.
+    /// A node with this size limit for provider lists.
     pub(super) fn with_lists_of(cores: u16, rules: &Rules, list_bytes_max: usize) -> Self {
         let now = Now {
             monotonic: Instant(1_000_000_000),
@@ -165,7 +165,8 @@ impl Node {
         }
     }
 
-    /// This service is known from before a restart: from one address somebody published each of these texts, under its number.
+    /// Recovers a service as after a restart, with one publisher per string. All have the same
+    /// address, and their index as their id.
     pub(super) fn recover(&mut self, id: &str, texts: &[String]) {
         let publishers = texts.iter().enumerate().map(|(number, text)| Publisher {
             register_id: RegisterId::new(&number.to_string()),
@@ -228,7 +229,7 @@ impl Node {
         self.publish_in(ZONE, on, id, version, text);
     }
 
-    /// Under the registration id `pub`.
+    /// Publishes with the registration id `pub`.
     pub(super) fn publish_in(
         &mut self,
         zone: &str,
@@ -326,7 +327,7 @@ impl Node {
         self.run();
     }
 
-    /// The pushes so far, acknowledged; what follows from that is not among them.
+    /// Acknowledges and returns the pushes so far, without those that the acknowledgements trigger.
     pub(super) fn delivered(&mut self) -> Vec<Push> {
         let pushes = std::mem::take(&mut self.pushes);
         for push in &pushes {
@@ -335,12 +336,12 @@ impl Node {
         pushes
     }
 
-    /// Everybody gets what is newest.
+    /// Acknowledges pushes until every subscriber has the latest version.
     pub(super) fn settle(&mut self) {
         while !self.delivered().is_empty() {}
     }
 
-    /// The pushes so far, not acknowledged.
+    /// Returns the pushes so far without acknowledging them.
     pub(super) fn sent(&mut self) -> Vec<Push> {
         std::mem::take(&mut self.pushes)
     }
@@ -370,7 +371,7 @@ impl Node {
         self.session(core).connection_side.queries().recount()
     }
 
-    /// Turns until nothing is due.
+    /// Runs turns until nothing is due.
     pub(super) fn run(&mut self) {
         loop {
             let mut is_quiet = true;
@@ -395,7 +396,7 @@ impl Node {
         }
     }
 
-    /// Time passes, and whatever is due happens when it is.
+    /// Advances the time, and fires each timer at its deadline.
     pub(super) fn pass(&mut self, time: Duration) {
         let end = self.now.monotonic + time;
         while let Some(next) = self.next_timeout().filter(|&next| next <= end) {
@@ -419,7 +420,7 @@ impl Node {
         sum
     }
 
-    /// The texts that the owner holds.
+    /// The published strings that the owner stores.
     pub(super) fn stored(&self, id: &str) -> Vec<String> {
         let id = service(id);
         let owner = self.session(0).home(&id);
@@ -450,7 +451,7 @@ impl Node {
             .expect("every core is the home of some")
     }
 
-    /// A publish whose consequences wait for the next turn.
+    /// Publishes without running a turn.
     pub(super) fn publish_without_turns(
         &mut self,
         on: ConnectId,
@@ -466,7 +467,7 @@ impl Node {
         self.ask(on, request);
     }
 
-    /// An acknowledgement whose consequences wait for the next turn.
+    /// Responds to a push without running a turn.
     pub(super) fn answer_without_turns(&mut self, push: &Push, delivered: bool) {
         let acknowledged = Event::Acknowledged {
             connect_id: push.connect_id,
@@ -476,7 +477,7 @@ impl Node {
         self.tell(push.connect_id.core.0, acknowledged);
     }
 
-    /// As `settle`, remembering what every client was told.
+    /// Like `settle`, but records the pushes.
     pub(super) fn settle_recording(&mut self) {
         loop {
             let pushes = self.delivered();
@@ -487,14 +488,14 @@ impl Node {
         }
     }
 
-    /// The text that this client was told last.
+    /// The first string of the latest recorded push to a client.
     pub(super) fn held_by(&self, client: ConnectId) -> Option<&str> {
         let mut pushes = self.history.iter().rev();
         let last = pushes.find(|push| push.connect_id == client)?;
         last.texts().first().copied()
     }
 
-    /// Another connection in the slot of one that ended.
+    /// Opens a connection in the slot of a closed one.
     pub(super) fn reopen(&mut self, ended: ConnectId) -> ConnectId {
         let connect_id = ConnectId {
             generation: ended.generation + 1,
@@ -650,7 +651,7 @@ pub(super) fn service(name: &str) -> DataInfoId {
     DataInfoId::new(name, "", "")
 }
 
-/// A client asks something.
+/// The event for a client request.
 pub(super) fn asked(on: ConnectId, request: Request) -> Event {
     Event::Asked {
         connect_id: on,
@@ -675,7 +676,7 @@ pub(super) fn declared(id: &str, register_id: &str, version: i64, zone: &str) ->
     }
 }
 
-/// The answer to a publisher that was taken.
+/// The response to an accepted publisher.
 pub(super) fn taken(register_id: &str, version: i64) -> Answer {
     Answer::registered(Kind::Publisher, RegisterId::new(register_id), version)
 }

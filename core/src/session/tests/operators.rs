@@ -1,4 +1,5 @@
-//! What operators want: values, the switch that stops pushes, the blacklist, clients off and on.
+//! Operator actions: configuration values, the stop-push switch, the blacklist, and disabling or
+//! enabling clients.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -1,4 +1,5 @@
-//! A silent owner: the client is answered in time, and the owner is told until it says that it knows.
+//! An unresponsive owner: the client is answered in time, and changes are resent until they are
+//! confirmed.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Lists for clients that take them packed, beside those that do not.
+//! Compressed lists, for the clients that accept them.
 
 use super::node::{Node, ZONE, declared};
 use crate::model::names::{ConnectId, Scope};

@@ -338,7 +338,8 @@ fn a_fan_out_over_a_list_that_shrinks_passes_over_nobody() {
         node.answer_without_turns(&push, true);
     }
 
-    // The next version goes on where that one was, and is about to wrap when the end of the list leaves.
+    // The next fan-out continues from the same position, and is about to wrap when the last groups
+    // leave.
     node.publish_without_turns(publisher, "s", 2, "two");
     slices(&mut node, 2);
     let (staying, leaving) = clients.split_at(1_200);
@@ -378,7 +379,7 @@ fn a_list_that_no_frame_can_carry_is_counted_and_the_next_version_goes_out() {
             body,
         }),
     };
-    // Never touched, so it takes no memory.
+    // Never touched, so it uses no physical memory.
     let endless = Bytes::from(vec![0; i32::MAX as usize]);
     let after = |count: u64| DatumVersion::new(u64::try_from(version).expect("positive") + count);
 

@@ -1,4 +1,4 @@
-//! What HTTP asks of a session core, and what the answers cost the core.
+//! Admin queries to a session core, and the limits on their cost.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ fn ask(node: &Node, query: &Query) -> Answer {
     answer.expect("a question for one of the roles")
 }
 
-/// Subscribers and configurators, as they are kept and as a walk over all groups finds them.
+/// The numbers of subscribers and configurators: the running totals, and the result of a scan.
 fn seated(node: &Node) -> [[u64; 2]; 2] {
     let Answer::Counts(Counts {
         subscribers,
@@ -60,7 +60,7 @@ fn the_numbers_of_subscribers_are_kept_however_they_come_and_go() {
     assert_eq!(seated(&node), [[2, 2]; 2], "after it has come again");
 }
 
-/// Asks the first core slice by slice; says what came in each. Between two slices `meanwhile` happens.
+/// Queries the first core page by page, and returns the pages. Runs `meanwhile` between pages.
 fn slices<T>(
     node: &mut Node,
     query: impl Fn(Cursor) -> Query,
@@ -95,7 +95,7 @@ fn ids(answer: Answer) -> Option<Slice<DataInfoIdRow>> {
     }
 }
 
-/// The registered and the stored publishers: two tables, one expectation.
+/// Checks the registered and the stored publishers against the same expectation.
 const LISTINGS: [fn(Selection, Cursor) -> Query; 2] = [
     |of, after| Query::Publishers { of, after },
     |of, after| Query::StoredPublishers { of, after },

@@ -1,4 +1,4 @@
-//! Which registration wins, what is answered, and what a limit says.
+//! Which registration wins, what the response is, and how limits are reported.
 
 use std::time::Duration;
 
@@ -258,7 +258,7 @@ fn whoever_was_there_before_a_restart_comes_back_though_bounds_are_lower_now() {
     assert_eq!(ask(&mut node, "s"), Refusal::ListTooLong { bytes_max: 100 });
     let no_memory = Refusal::TooManyBytes { limit: 1_000 };
     assert_eq!(ask(&mut node, "other"), no_memory);
-    // The last of them in another life.
+    // The last one has another incarnation.
     for (id, text) in ["0", "1", "anew"].into_iter().zip(&texts) {
         let client = node.open_from(0, "10.0.0.1:9");
         node.publish_as(id, ZONE, client, "s", 1, text);

@@ -1,4 +1,4 @@
-//! A push that did not arrive is sent again, with what is newest then.
+//! A failed push is retried with the latest version.
 
 use std::time::Duration;
 

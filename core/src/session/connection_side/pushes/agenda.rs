@@ -1,13 +1,14 @@
-//! Whose turn it is: every topic with groups to look at has one turn after the other, of a bounded number of groups and bytes.
+//! The run queue: topics with groups to visit take turns, each limited in groups and bytes.
 //!
-//! A service that changes all the time, or has many subscribers, waits for its next turn behind all others, and is never on the agenda twice.
+//! A topic is in the queue at most once. A service that changes constantly, or has many
+//! subscribers, therefore waits behind all others for its next turn.
 
 use crate::session::connection_side::index::{GroupIndex, TableIndex, TopicIndex};
 
 use super::Pushes;
 
 impl Pushes {
-    /// Has a group looked at when its topic has its turn, unless the fan-out in progress will meet it.
+    /// Queues a group for its topic's next turn, unless the current fan-out will reach it.
     pub(super) fn enqueue(&mut self, group: GroupIndex) {
         let Some(it) = self.groups.get(group.position()) else {
             return;
@@ -18,7 +19,7 @@ impl Pushes {
         }
     }
 
-    /// Has a group looked at ahead of the fan-out in progress.
+    /// Queues a group without waiting for the current fan-out to reach it.
     pub(super) fn enqueue_first(&mut self, group: GroupIndex) {
         let topic = self.groups[group.position()].topic;
         let ready = &mut self.topics[topic.position()].ready;
@@ -26,7 +27,7 @@ impl Pushes {
         self.call(topic);
     }
 
-    /// Puts a topic on the agenda if there is anything to do for it.
+    /// Puts a topic in the run queue if it has work that can proceed.
     pub(super) fn call(&mut self, topic: TopicIndex) {
         let it = &self.topics[topic.position()];
         if it.looks() > 0 && !it.wants_body {
@@ -34,7 +35,7 @@ impl Pushes {
         }
     }
 
-    /// Groups that wait to be looked at, or for the fan-out that has begun to reach them.
+    /// The number of groups that are queued, or that a fan-out has yet to reach.
     pub(in crate::session) fn behind(&self) -> usize {
         let next = |topic: &TopicIndex| self.topics[topic.position()].link.behind();
         let topics = std::iter::successors(self.agenda.first(), next);

@@ -1,11 +1,12 @@
-//! A body that many pushes share, and how many of those still have to be written.
+//! A body that many pushes share, with a count of the pushes that are not written yet.
 
 use std::cell::Cell;
 use std::ops::Deref;
 
 use bytes::Bytes;
 
-/// The shared part of pushes. Whoever queues it says so, and again when it is written: all of them together hold its memory once.
+/// The shared part of a push. The transport counts its queued uses, so that it accounts for the
+/// memory only once.
 #[derive(Debug, Default)]
 pub struct Body {
     bytes: Bytes,
@@ -13,23 +14,23 @@ pub struct Body {
 }
 
 impl Body {
-    /// A body that nobody has queued.
+    /// Creates a body with no queued pushes.
     pub fn new(bytes: Bytes) -> Self {
         let owed = Cell::default();
         Self { bytes, owed }
     }
 
-    /// The bytes, shared.
+    /// A shared handle to the bytes.
     pub fn bytes(&self) -> Bytes {
         self.bytes.clone()
     }
 
-    /// One more push with the body is queued. True for the first who owes it.
+    /// Counts a queued push. Returns true if it is the only one.
     pub fn owe(&self) -> bool {
         self.owed.replace(self.owed.get() + 1) == 0
     }
 
-    /// One push with the body is written. True for the last who owed it.
+    /// Counts a written push. Returns true if it was the last one.
     pub fn settle(&self) -> bool {
         let left = self.owed.get() - 1;
         self.owed.set(left);

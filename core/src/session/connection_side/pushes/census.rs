@@ -1,8 +1,8 @@
-//! How many subscribers and configurators there are, kept while they come and go, so that nobody has to count them.
+//! Running totals of subscribers and configurators, so that reading them needs no scan.
 
 use crate::query::topic::Slice;
 
-/// Everybody who sits in a group of one core.
+/// The totals over all groups of one core.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::session) struct Census {
     pub(in crate::session) subscribers: usize,
@@ -10,14 +10,14 @@ pub(in crate::session) struct Census {
 }
 
 impl Census {
-    /// So many more sit where this part is shown. Whoever sees other data centers counts once.
+    /// Adds subscribers of a projection. Subscriptions to other data centers do not count.
     pub(super) fn add(&mut self, slice: &Slice, count: usize) {
         if let Some(there) = self.of(slice) {
             *there += count;
         }
     }
 
-    /// So many fewer.
+    /// Subtracts subscribers of a projection.
     pub(super) fn take(&mut self, slice: &Slice, count: usize) {
         if let Some(there) = self.of(slice) {
             *there -= count;

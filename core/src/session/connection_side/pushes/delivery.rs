@@ -1,4 +1,4 @@
-//! A push on its way: from the look at a group that is due one to the answer of the client, or to the end of its connection.
+//! The outcome of a push: written, acknowledged, rejected or cancelled.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::Pushes;
 use super::retry::Alarm;
 
 impl Pushes {
-    /// A client answered a push.
+    /// Handles the client's response to a push.
     pub(in crate::session) fn on_acknowledged(
         &mut self,
         now: Now,
@@ -46,7 +46,7 @@ impl Pushes {
         }
     }
 
-    /// The last byte of a push went to the kernel.
+    /// Starts the response timeout, after the last byte of a push was written to the kernel.
     pub(in crate::session) fn on_sent(
         &mut self,
         now: Instant,
@@ -71,7 +71,8 @@ impl Pushes {
         }
     }
 
-    /// The connection had no room for a push that was due: it waits until there is.
+    /// Cancels a push that did not fit into the send buffer, and pauses the connection until it
+    /// drains.
     pub(in crate::session) fn on_no_room(
         &mut self,
         connections: &mut Connections,
@@ -82,7 +83,7 @@ impl Pushes {
         self.take_back(connections, connection, request_id);
     }
 
-    /// A push was not sent after all.
+    /// Cancels a push that was not sent.
     pub(in crate::session) fn take_back(
         &mut self,
         connections: &mut Connections,
@@ -95,7 +96,7 @@ impl Pushes {
         }
     }
 
-    /// Takes a push out, if it is on its way.
+    /// Removes a push, if it is in flight.
     pub(super) fn end(
         &mut self,
         listed: &mut Unacknowledged,
@@ -107,7 +108,7 @@ impl Pushes {
         Some(self.in_flight.remove(request_id, listed, &mut group.pushes))
     }
 
-    /// A push is over: acknowledged, or taken back.
+    /// Updates the group after a push was acknowledged or cancelled.
     fn settle(&mut self, push: &Sending, request_id: u32, is_delivered: bool) {
         self.release_body(push.group);
         let delivered = is_delivered.then_some(push.version);
@@ -124,7 +125,7 @@ impl Pushes {
         }
     }
 
-    /// One push less has the body of the group's topic.
+    /// Releases one push's hold on the body of the group's topic.
     pub(super) fn release_body(&mut self, group: GroupIndex) {
         let topic = self.groups[group.position()].topic;
         self.topics[topic.position()].release_body();

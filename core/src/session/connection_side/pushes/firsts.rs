@@ -1,6 +1,7 @@
-//! Which group of a connection leads to all others for the same service.
+//! Maps a connection and a service to the first of their groups, which links to the others.
 //!
-//! There are as many as subscriptions, tens of millions: an entry is a number and a part of its hash, and a table that grows looks at nothing else.
+//! There is one entry per subscription, up to tens of millions. An entry is an index and part of
+//! its hash, so a table can grow without reading anything else.
 
 use ahash::RandomState;
 use hashbrown::HashTable;
@@ -9,10 +10,11 @@ use crate::model::names::DataInfoId;
 use crate::session::connection_side::index::{ConnectionIndex, GroupIndex};
 use crate::support::tables::Seed;
 
-/// They lie in so many tables, which grow one by one: twenty million moved at once would hold the core up for a third of a second.
+/// The number of shards, which grow separately. Rehashing twenty million entries at once would
+/// stall the core for a third of a second.
 const TABLES: usize = 256;
 
-/// The first groups. Whoever asks knows the groups, and tells which one it means.
+/// The list heads. Keys are not stored, so the caller compares the candidate groups.
 #[derive(Debug)]
 pub(super) struct Firsts {
     tables: Vec<HashTable<(u32, GroupIndex)>>,
@@ -31,7 +33,7 @@ impl Firsts {
         self.hasher.hash_one((connection, data_info_id)) as u32
     }
 
-    /// The one of which `is_it` is true.
+    /// Finds the head for which `matches` returns true.
     pub(super) fn find(
         &self,
         connection: ConnectionIndex,
@@ -45,7 +47,7 @@ impl Firsts {
         found.map(|(_, group)| *group)
     }
 
-    /// Puts one in the place of the one that was first, or takes that out.
+    /// Inserts, replaces or removes a head.
     pub(super) fn replace(
         &mut self,
         connection: ConnectionIndex,
@@ -71,12 +73,12 @@ impl Firsts {
     }
 }
 
-/// By the highest bits, as a table finds places by the lowest.
+/// Uses the highest bits, because a hash table picks buckets by the lowest.
 fn table_of(hash: u32) -> usize {
     (hash >> (u32::BITS - TABLES.ilog2())) as usize
 }
 
-/// The table looks at the highest bits, too.
+/// Widens the hash, because a hash table also uses its highest bits.
 fn spread(hash: u32) -> u64 {
     u64::from(hash).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }

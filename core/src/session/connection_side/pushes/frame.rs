@@ -1,4 +1,4 @@
-//! A push as bytes: the small own part of a group in front of the body that all share.
+//! Encodes a push: a small prefix for the group, followed by the body that all groups share.
 
 use std::rc::Rc;
 
@@ -15,30 +15,30 @@ use crate::session::connection_side::index::{ConnectionIndex, TableIndex};
 use super::Pushes;
 use super::body::Body;
 
-/// The own bytes of a push, and the body to be sent after them.
+/// What must be sent after the per-connection bytes of a push.
 #[derive(Debug)]
 pub struct Written {
-    /// Shared by all pushes of this body.
+    /// The body, shared by all pushes of this version.
     pub body: Rc<Body>,
-    /// Checksum to be sent after the body, where the protocol has one.
+    /// The checksum that follows the body, if the protocol has one.
     pub tail: Option<[u8; 4]>,
 }
 
-/// A push without the words of any dialect.
+/// A push without protocol framing.
 #[derive(Debug)]
 pub struct BarePush {
-    /// What it shows.
+    /// The topic.
     pub key: TopicKey,
-    /// In which version.
+    /// The version of the body.
     pub version: DatumVersion,
-    /// The same, encoded for all who see this part.
+    /// The encoded list, shared by all subscribers of the topic.
     pub body: Bytes,
-    /// Which registrations of the connection it is for.
+    /// The registrations of the connection that the push addresses.
     pub register_ids: Vec<RegisterId>,
 }
 
 impl Pushes {
-    /// What a push says and to whom. Nothing if its connection or topic went meanwhile.
+    /// The content and receivers of a push. `None` if its connection or topic is gone.
     pub(in crate::session) fn bare(
         &mut self,
         connection: ConnectionIndex,
@@ -47,7 +47,7 @@ impl Pushes {
         let push = &mut self.in_flight.find(connection, request_id)?.sending;
         let group = &self.groups[push.group.position()];
         let topic = &self.topics[group.topic.position()];
-        // The body is the topic's newest, and so the version that goes with it.
+        // The topic holds only its latest body, so the push takes that version.
         push.version = topic.version?;
         let subscribers = group.subscribers.iter();
         let listed = subscribers.filter(|it| it.carried_by == Some(request_id));
@@ -59,7 +59,7 @@ impl Pushes {
         })
     }
 
-    /// Which service a push is about, and the version that it shows.
+    /// The service and version of a push.
     pub(in crate::session) fn shown_by(
         &mut self,
         connection: ConnectionIndex,
@@ -71,7 +71,8 @@ impl Pushes {
         Some((id, push.version))
     }
 
-    /// Appends the own bytes of a push to `out`. Nothing if its connection or topic went meanwhile, or if its list is longer than a frame can be.
+    /// Appends the per-connection bytes of a push to `out`. Returns `None` if its connection or
+    /// topic is gone, and an error if the list exceeds the frame limit.
     pub(in crate::session) fn write(
         &mut self,
         connection: ConnectionIndex,
@@ -88,7 +89,7 @@ impl Pushes {
         let (Some(body), Some(version)) = (topic.body.as_ref(), topic.version) else {
             return Ok(None);
         };
-        // The body is the topic's newest, and so the version that goes with it.
+        // The topic holds only its latest body, so the push takes that version.
         push.version = version;
         let crc = match topic.crc {
             Some(crc) => crc,
@@ -106,7 +107,7 @@ impl Pushes {
             Slice::All | Slice::Zone(_) | Slice::Packed(_) | Slice::Center(_) | Slice::Nothing => {
                 received_data::CLASS
             }
-            // No connection that speaks Bolt can ask for them.
+            // Bolt clients cannot subscribe to these projections.
             Slice::Instances(_) | Slice::Plain => return Ok(None),
         };
         let timeout_ms = i32::try_from(limits::PUSH_TIMEOUT.as_millis()).expect("a few seconds");

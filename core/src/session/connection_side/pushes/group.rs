@@ -1,4 +1,4 @@
-//! The subscribers of one connection that get the same bytes, and what each was sent.
+//! A subscriber group: the subscribers of one connection that receive the same bytes.
 
 use smallvec::SmallVec;
 
@@ -16,23 +16,23 @@ use super::subscriber::Subscriber;
 pub(in crate::session) struct Group {
     pub(in crate::session) connection: ConnectionIndex,
     pub(super) topic: TopicIndex,
-    /// Where the topic lists it.
+    /// Its position in the topic's list.
     pub(super) place: u32,
-    /// Where its connection lists it.
+    /// Its position in the connection's list.
     pub(super) place_in_connection: u32,
     pub(in crate::session) scope: Scope,
     pub(in crate::session) zone: Name,
-    /// Mostly one.
+    /// Usually one.
     pub(in crate::session) subscribers: SmallVec<[Subscriber; 1]>,
     pub(super) change_in_flight: bool,
-    /// Its pushes on their way.
+    /// Its unacknowledged pushes.
     pub(super) pushes: Chain<PushIndex>,
     pub(super) failures: u8,
-    /// Nothing is sent to it before.
+    /// No push is sent before this time.
     pub(super) retry_at: Instant,
-    /// Its place among those of its topic that are to be looked at.
+    /// Its links in the topic's `ready` list.
     pub(super) link: Link<GroupIndex>,
-    /// Another group of the same connection for the same service.
+    /// The next group of the same connection and service.
     pub(super) sibling: Option<GroupIndex>,
 }
 
@@ -61,13 +61,14 @@ impl Group {
         }
     }
 
-    /// Where this registration is among its subscribers.
+    /// The position of a registration among the subscribers.
     pub(super) fn position(&self, register_id: &RegisterId) -> Option<usize> {
         let mut subscribers = self.subscribers.iter();
         subscribers.position(|known| known.register_id == *register_id)
     }
 
-    /// Whether a push is due that shows `newest`, and whether it is the change push for all or one for those who just joined.
+    /// Whether a push of version `newest` is due: `Some(true)` for a change push to all
+    /// subscribers, `Some(false)` for the first push to a new one.
     pub(super) fn due(&self, newest: DatumVersion) -> Option<bool> {
         let is_behind =
             |subscriber: &Subscriber| subscriber.delivered().is_some_and(|held| held < newest);
@@ -78,7 +79,7 @@ impl Group {
         self.subscribers.iter().any(is_fresh).then_some(false)
     }
 
-    /// This push is on its way: to all if it is a change push, else to one that just joined.
+    /// Assigns a push to all subscribers if it is a change push, or else to one new subscriber.
     pub(super) fn carry(&mut self, request_id: u32, is_change: bool) {
         self.change_in_flight |= is_change;
         if is_change {
@@ -90,12 +91,12 @@ impl Group {
             .iter_mut()
             .find(|subscriber| subscriber.is_fresh())
         {
-            // Each gets a first push of its own, as from the original.
+            // Each new subscriber gets its own first push, as in SOFARegistry.
             fresh.carried_by = Some(request_id);
         }
     }
 
-    /// This push is over: whoever it was on its way to has this version if it was delivered.
+    /// Ends a push. If it was delivered, its subscribers have that version.
     pub(super) fn put_down(
         &mut self,
         request_id: u32,

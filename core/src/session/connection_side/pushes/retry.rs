@@ -1,4 +1,5 @@
-//! Pushes that failed or stay without an answer: a pause that doubles, then what is newest goes out again.
+//! Retries pushes that failed or timed out. After an exponential backoff, the latest version is
+//! sent.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -13,14 +14,14 @@ use crate::stats::Stats;
 
 use super::Pushes;
 
-/// How often at most the unanswered pushes of a connection are gone through while one of them might become overdue.
+/// The maximum number of scans of a connection's unacknowledged pushes per timeout period.
 const LOOKS_PER_TIMEOUT: u32 = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Alarm {
     /// A connection has pushes that may be overdue.
     Acknowledgements(ConnectId),
-    /// A group's pause after a failure is over.
+    /// A group's backoff has ended.
     Retry(GroupIndex),
 }
 
@@ -56,7 +57,7 @@ impl Pushes {
         }
     }
 
-    /// One pass over what the connection has not answered, however much of it is overdue.
+    /// Fails all overdue pushes of a connection in one scan.
     fn give_up_overdue(
         &mut self,
         now: Instant,
@@ -83,14 +84,14 @@ impl Pushes {
         }
         if let Some(next) = next {
             at.ack_check_due = true;
-            // Pushes that became due one after the other are not looked for one by one.
+            // Pushes with nearby deadlines are handled by a single scan.
             let next = next.max(now + limits::PUSH_TIMEOUT / LOOKS_PER_TIMEOUT);
             let alarm = Alarm::Acknowledgements(at.connect_id);
             self.alarms.push(Reverse((next, alarm)));
         }
     }
 
-    /// When a push must be answered, if all of it is in the kernel.
+    /// The response deadline of a push, once it is completely written.
     fn answer_due(&mut self, connection: ConnectionIndex, request_id: u32) -> Option<Instant> {
         let push = self.in_flight.find(connection, request_id)?;
         let sent_at = push.sent_at?;
@@ -100,7 +101,8 @@ impl Pushes {
     }
 }
 
-/// How long a client may take for a push of this length: much of a long one is still in the kernel when its last byte gets there.
+/// The response timeout for a body of this size. Much of a large push is still in the kernel's
+/// buffer after its last byte is written.
 fn time_to_answer(body: usize) -> Duration {
     let millis = body as u64 * 1000 / limits::PUSH_BYTES_PER_SECOND_MIN;
     limits::PUSH_TIMEOUT + Duration::from_millis(millis)
@@ -133,7 +135,8 @@ mod tests {
         generation: 1,
     };
 
-    /// One connection with so many pushes unanswered, each of another service, sent one after the other in half the time-out.
+    /// One connection with `PUSHES` unacknowledged pushes of different services, sent evenly over
+    /// half the timeout.
     fn unanswered() -> (Pushes, Connections, Stats) {
         let (mut pushes, mut connections) = (
             Pushes::new(Seed(1), Name::from("here"), Share::default()),
@@ -198,7 +201,7 @@ mod tests {
 
         let at = connections.at(connections.place(CONNECT_ID).expect("open"));
         assert!(at.unacknowledged.is_empty() && pushes.unacknowledged() == 0);
-        // Half a time-out, and the pauses after failures, which may fall between.
+        // The scans of half a timeout, plus the backoff timers that may fall between them.
         let most = LOOKS_PER_TIMEOUT as usize * 4;
         assert!(looks < most, "{looks} looks");
     }

@@ -1,4 +1,5 @@
-//! Where each registration sits: in one group of its connection and service, until it registers in another scope or zone and moves.
+//! Group membership. A registration is in one group of its connection and service, and moves when
+//! it registers with another scope or zone.
 
 use crate::limits;
 use crate::machine::Instant;
@@ -12,7 +13,7 @@ use super::group::Group;
 use super::subscriber::Subscriber;
 use super::{Need, Pushes};
 
-/// Where a subscriber sits: with all others of its connection that get the same bytes.
+/// Identifies a subscriber group.
 #[derive(Clone, Debug)]
 pub(in crate::session) struct Seat {
     pub(in crate::session) connection: ConnectionIndex,
@@ -40,29 +41,30 @@ impl Seat {
     }
 }
 
-/// What became of a subscription.
+/// The result of joining a group.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::session) enum Joined {
-    /// The subscriber has a seat where it had none.
+    /// The subscriber is new.
     First,
-    /// The subscriber had a seat before, this one or another, and is due another first push.
+    /// The subscriber was already in this group or another, and is due another first push.
     Again,
-    /// Its connection has as many subscribers of this service as it may.
+    /// The connection has reached its limit of subscribers or groups for this service.
     Full,
-    /// The node has no memory for one more.
+    /// The node's memory budget is exhausted.
     NoMemory {
-        /// What it may use.
+        /// The budget in bytes.
         limit: usize,
     },
 }
 
 impl Pushes {
-    /// Whether this registration has a seat of the same kind.
+    /// Whether this registration is in the group, or in one that joining would move it from.
     pub(in crate::session) fn has(&self, seat: &Seat, register_id: &RegisterId) -> bool {
         self.find(seat, register_id).is_some()
     }
 
-    /// A subscriber joins, or registers again: it is due a push whatever it was sent before. A seat it had elsewhere is free.
+    /// Adds a subscriber, or moves it from its previous group. It is due a push regardless of what
+    /// it received before.
     pub(in crate::session) fn join(
         &mut self,
         connections: &mut Connections,
@@ -76,7 +78,8 @@ impl Pushes {
         }
         let weight = subscriber.weight(&seat.zone);
         let freed = former.map_or(0, |(group, place)| self.weight_at(group, place));
-        // Whom an operator has be shown nothing must not lose its seat by that.
+        // The empty topic is not charged, so that blocking a client cannot cost it its
+        // subscription.
         let needed = if seat.key.slice == Slice::Nothing || self.has_topic(&seat.key) {
             weight
         } else {
@@ -88,7 +91,7 @@ impl Pushes {
         }
         let group = self.group_of(connections, &seat, needs);
         let it = &mut self.groups[group.position()];
-        // A pause after a failure is for those who failed, not for who joins.
+        // A new subscriber does not wait for the backoff of the others.
         it.retry_at = Instant::default();
         match former {
             Some((other, place)) if other == group => {
@@ -121,7 +124,7 @@ impl Pushes {
         group.subscribers[place].weight(&group.zone)
     }
 
-    /// A subscriber leaves, whichever scope and zone it sits in. True if it was there.
+    /// Removes a subscriber, whatever its scope and zone. Returns whether it existed.
     pub(in crate::session) fn leave(
         &mut self,
         connections: &mut Connections,
@@ -136,7 +139,7 @@ impl Pushes {
         found.is_some()
     }
 
-    /// Frees a place in a group; a group that nobody sits in is gone.
+    /// Removes a subscriber from a group, and the group with its last subscriber.
     fn vacate(
         &mut self,
         connections: &mut Connections,
@@ -156,7 +159,7 @@ impl Pushes {
         if !group.subscribers.is_empty() {
             return;
         }
-        // Its pushes leave with it: a late answer must not count for whoever gets its place.
+        // Drop its pushes too: a late response must not count for a group that reuses the index.
         while let Some(request_id) = self.in_flight.first_of(&group.pushes) {
             let listed = &mut at.unacknowledged;
             self.in_flight.remove(request_id, listed, &mut group.pushes);
@@ -170,7 +173,8 @@ impl Pushes {
         self.remove_group(index, needs);
     }
 
-    /// The group and the place in it where this registration sits, among those where it may sit but once.
+    /// The group and position of a registration, among the groups that exclude each other for its
+    /// id.
     fn find(&self, seat: &Seat, register_id: &RegisterId) -> Option<(GroupIndex, usize)> {
         self.groups_of(seat.connection, &seat.key.data_info_id)
             .find_map(|index| {
@@ -204,7 +208,8 @@ impl Pushes {
         *slice == seat.key.slice && group.scope == seat.scope && group.zone == seat.zone
     }
 
-    /// The groups of a connection for a service: few, as scopes and zones are; the last first.
+    /// The groups of a connection for a service, newest first. There are few: one per scope and
+    /// zone.
     fn groups_of(
         &self,
         connection: ConnectionIndex,
@@ -227,7 +232,7 @@ impl Pushes {
         })
     }
 
-    /// The group with this seat, which is made if it is not there.
+    /// Finds or creates the group with this key.
     fn group_of(
         &mut self,
         connections: &mut Connections,
@@ -267,7 +272,8 @@ impl Pushes {
         index
     }
 
-    /// Takes an empty group, or one of a connection that is gone, out of all tables but its connection's.
+    /// Removes an empty group, or one of a closed connection, from all tables except the
+    /// connection's list.
     pub(super) fn remove_group(&mut self, index: GroupIndex, needs: &mut Vec<Need>) {
         let topic = self.groups[index.position()].topic;
         self.topics[topic.position()]
@@ -283,7 +289,7 @@ impl Pushes {
         let it = &mut self.topics[topic.position()];
         if let Some(moved) = it.remove(group.place as usize) {
             self.groups[moved.position()].place = group.place;
-            // The fan-out may have passed its new place without having met it.
+            // The fan-out may already have passed the moved group's new position.
             if self.topics[topic.position()].is_fanning_out() {
                 self.enqueue(moved);
             }
@@ -296,7 +302,7 @@ impl Pushes {
         }
     }
 
-    /// Takes a group out of those of its connection for its service.
+    /// Unlinks a group from the list of its connection and service.
     fn forget_sibling(&mut self, index: GroupIndex) {
         let group = &self.groups[index.position()];
         let (connection, next) = (group.connection, group.sibling);

@@ -1,4 +1,4 @@
-//! One who is pushed to: what it registered, and what it was sent.
+//! The state of one subscriber: its registration, and the version that it has received.
 
 use std::num::NonZeroU64;
 
@@ -6,27 +6,27 @@ use crate::model::memory;
 use crate::model::names::{Name, RegisterId};
 use crate::model::version::DatumVersion;
 
-/// One subscriber or configurator.
+/// A subscriber or configurator.
 #[derive(Clone, Debug)]
 pub struct Subscriber {
-    /// The client's id of the registration.
+    /// The id that the client gave the registration.
     pub register_id: RegisterId,
     /// The client's version of the registration.
     pub version: i64,
-    /// The client's clock.
+    /// The registration time by the client's clock.
     pub timestamp: i64,
-    /// When this node took it, in milliseconds since 1970.
+    /// When this node accepted the registration, in Unix milliseconds.
     pub registered_ms: u64,
     /// The client's application.
     pub app: Name,
-    /// One above what it acknowledged last.
+    /// The highest acknowledged version plus one.
     delivered: Option<NonZeroU64>,
-    /// The push on its way to it.
+    /// The request id of the push in flight to this subscriber.
     pub(super) carried_by: Option<u32>,
 }
 
 impl Subscriber {
-    /// One that was sent nothing yet.
+    /// Creates a subscriber that has received nothing.
     pub fn new(
         register_id: RegisterId,
         version: i64,
@@ -45,30 +45,30 @@ impl Subscriber {
         }
     }
 
-    /// What it takes in memory where it sits in this zone. Names count although others may share them.
+    /// The memory charged for the subscriber in this zone. Names count even if they are shared.
     pub(super) fn weight(&self, zone: &Name) -> usize {
         let own = self.register_id.text_bytes() + self.app.len();
         memory::SUBSCRIBER_BYTES + own + zone.len()
     }
 
-    /// What it acknowledged last.
+    /// The highest acknowledged version.
     pub(super) fn delivered(&self) -> Option<DatumVersion> {
         Some(DatumVersion::new(self.delivered?.get() - 1))
     }
 
-    /// It has this version, or a later one.
+    /// Records that the client has at least this version.
     pub(super) fn has(&mut self, version: DatumVersion) {
         let above = NonZeroU64::MIN.saturating_add(version.number());
         self.delivered = self.delivered.max(Some(above));
     }
 
-    /// The subscriber is due a push whatever it was sent before.
+    /// Makes the subscriber due a first push again.
     pub(in crate::session) fn forget_delivered(&mut self) {
         self.delivered = None;
         self.carried_by = None;
     }
 
-    /// Whether it was sent nothing yet.
+    /// Whether the subscriber has no push acknowledged or in flight.
     pub(super) fn is_fresh(&self) -> bool {
         self.delivered.is_none() && self.carried_by.is_none()
     }

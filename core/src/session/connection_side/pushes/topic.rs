@@ -1,4 +1,5 @@
-//! A part of a datum that somebody on this core subscribes to, with its newest body and the groups that are to be looked at.
+//! A topic with subscribers on this core: its latest body, and the progress of the fan-out to its
+//! groups.
 
 use std::rc::Rc;
 
@@ -13,27 +14,28 @@ use super::body::Body;
 #[derive(Debug)]
 pub(super) struct Topic {
     pub(in crate::session) key: TopicKey,
-    /// The newest version heard of; none until the first body came.
+    /// The latest version received. `None` until the first body arrives.
     pub(super) version: Option<DatumVersion>,
-    /// Its bytes, held while a push needs them.
+    /// The body of that version, held only while a push needs it.
     pub(super) body: Option<Rc<Body>>,
     pub(super) crc: Option<u32>,
     pub(super) changed_at: Instant,
     pub(super) groups: Vec<GroupIndex>,
-    /// Pushes of this body that are not acknowledged.
+    /// The number of unacknowledged pushes.
     pub(super) in_flight: usize,
-    /// Groups to be looked at by themselves.
+    /// The groups that are queued individually, outside the fan-out.
     pub(super) ready: Chain<GroupIndex>,
-    /// The fan-out in progress goes round: where it is, and how many groups it has left.
+    /// The fan-out is circular: `cursor` is its position, and `remaining` the number of groups
+    /// left.
     cursor: usize,
     remaining: usize,
-    /// The next look is for the fan-out, not for a group by itself.
+    /// Alternates visits between the fan-out and `ready`.
     pub(super) fanout_is_next: bool,
-    /// Nothing can be pushed before the body is here again, which was asked for.
+    /// The body was requested again. Nothing can be pushed until it arrives.
     pub(super) wants_body: bool,
-    /// A push was due while pushing was stopped.
+    /// A push became due while the stop-push switch was on.
     pub(super) has_withheld: bool,
-    /// Its place on the agenda.
+    /// Its links in the run queue.
     pub(super) link: Link<TopicIndex>,
 }
 
@@ -71,30 +73,31 @@ impl Topic {
         self.remaining > 0
     }
 
-    /// How many looks at groups are to come.
+    /// The number of pending visits to groups.
     pub(super) fn looks(&self) -> usize {
         self.ready.len() + self.remaining
     }
 
-    /// A push that needed the body is over.
+    /// Ends one push's hold on the body.
     pub(super) fn release_body(&mut self) {
         self.in_flight -= 1;
         self.drop_idle_body();
     }
 
-    /// Lets the body go if no push needs it.
+    /// Drops the body if no push needs it.
     pub(super) fn drop_idle_body(&mut self) {
         if self.in_flight == 0 && self.looks() == 0 {
             self.body = None;
         }
     }
 
-    /// Everybody is behind. A fan-out in progress goes on from where it is, so that nobody waits for it to begin again.
+    /// Makes all groups due a visit. A running fan-out continues from its position, so that no
+    /// group is starved by restarts.
     pub(super) fn begin_fanout(&mut self) {
         self.remaining = self.groups.len();
     }
 
-    /// Whether the fan-out in progress has yet to meet the group that is listed here.
+    /// Whether the current fan-out has yet to reach this position.
     pub(super) fn will_meet(&self, place: usize) -> bool {
         let ahead = match place.checked_sub(self.cursor) {
             Some(ahead) => ahead,
@@ -103,7 +106,7 @@ impl Topic {
         ahead < self.remaining
     }
 
-    /// The next group of the fan-out in progress.
+    /// Advances the fan-out to its next group.
     pub(super) fn next_of_fanout(&mut self) -> Option<GroupIndex> {
         self.remaining = self.remaining.checked_sub(1)?;
         let group = self.groups[self.cursor];
@@ -114,20 +117,22 @@ impl Topic {
         Some(group)
     }
 
-    /// Lists a group and tells where.
+    /// Adds a group, and returns its position.
     pub(super) fn add(&mut self, group: GroupIndex) -> usize {
         self.groups.push(group);
-        // A fan-out in progress goes round: with one more on its way it would end before it met everybody.
+        // The fan-out is circular. Without this, the extra group would make it end before reaching
+        // all others.
         self.remaining += usize::from(self.remaining > 0);
         self.groups.len() - 1
     }
 
-    /// Takes the group that is listed here off the list, and tells which one is listed here in its stead.
+    /// Removes the group at this position. Returns the group that was moved there, if any.
     pub(super) fn remove(&mut self, place: usize) -> Option<GroupIndex> {
         self.groups.swap_remove(place);
         self.remaining = self.remaining.min(self.groups.len());
         if self.cursor >= self.groups.len() {
-            // The end that the fan-out had reached is gone: the beginning comes next, not wherever the remainder falls.
+            // The cursor is past the shortened list. It must continue at the start, not at the
+            // remainder of a division.
             self.cursor = 0;
         }
         self.groups.get(place).copied()

@@ -1,7 +1,8 @@
-//! Who has left the lists that subscribers here are shown, and at which of its versions.
+//! The publishers that recently disappeared from this session's views, with their versions.
 //!
-//! A half-open connection elsewhere may still claim an older one. The owner knows that; but where all copies of a slot are lost, and the session
-//! that heard the client last, only those know who were shown it.
+//! A half-open connection elsewhere may still claim an older version, which the owner would reject.
+//! If all replicas of the slot and the client's last session are lost, only the sessions that saw
+//! the publisher still know that version.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use crate::model::publisher::{Order, Publisher, Publishers};
 use crate::model::tombstones::Tombstones;
 use crate::support::tables::Seed;
 
-/// Those of the last minutes. Apart from what this session took back itself, which a wave of others' removals must not push out.
+/// The departures of the last few minutes. They are stored apart from this session's own removals,
+/// which a burst of departures must not evict.
 #[derive(Debug)]
 pub(super) struct Departed(Tombstones);
 
@@ -30,7 +32,7 @@ impl Departed {
         next: &[Arc<Publisher>],
     ) {
         let next = next.iter().map(|it| &it.register_id);
-        // As it nearly always is when a slot changes hands.
+        // The list is nearly always unchanged when a slot moves.
         if listed.iter().map(|it| &it.register_id).eq(next.clone()) {
             return;
         }
@@ -40,7 +42,8 @@ impl Departed {
         }
     }
 
-    /// Those that have left this list and are not back, each with a removal that forbids its lower versions and nothing else.
+    /// The publishers that left this list and have not returned, each with a tombstone that rejects
+    /// only lower versions.
     pub(super) fn of(&self, list: &Shown) -> Vec<(DataInfoId, RegisterId, Order)> {
         let service = &list.data_info_id;
         let mut gone: BTreeSet<_> = self.0.of(service).collect();
@@ -60,13 +63,14 @@ impl Departed {
         self.0.expire(now);
     }
 
-    /// What they take in memory.
+    /// The memory used.
     pub(super) fn bytes(&self) -> usize {
         self.0.bytes()
     }
 
     pub(super) fn note(&mut self, now: Instant, service: &DataInfoId, publisher: &Publisher) {
-        // Most never had a lower version. And the client of one that was awaited may count from one again.
+        // Most publishers never had a lower version. The client of a recovered publisher may
+        // restart at version one.
         if publisher.order.version <= 1 || publisher.awaits_client() {
             return;
         }
@@ -95,7 +99,7 @@ mod tests {
         Arc::new(publisher)
     }
 
-    /// Who is declared as gone beside this list, with its version.
+    /// The ids and versions that a resync reports as removed beside this list.
     fn gone(departed: &Departed, publishers: &[Arc<Publisher>]) -> Vec<(String, i64)> {
         let removals = departed.of(&Shown {
             data_info_id: samples::service(1),

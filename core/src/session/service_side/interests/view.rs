@@ -1,4 +1,5 @@
-//! A datum as a session sees it: a copy that follows its owner change by change, and knows which zones changed when.
+//! A session's view of a datum. It applies the owner's changes, and tracks the version at which
+//! each zone last changed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,18 +17,18 @@ use crate::protocol::nacos::{Settings, Worlds, service_info};
 use crate::protocol::sofa::received_data;
 use crate::query::topic::Slice;
 
-/// The session's copy of a datum.
+/// The session's replica of a datum.
 #[derive(Debug)]
 pub(super) struct View {
     pub(super) version: DatumVersion,
     pub(super) publishers: Publishers,
-    /// The version that zones have which did not change since this view began.
+    /// The version of the zones that are not in `zone_versions`.
     base: DatumVersion,
     zone_versions: BTreeMap<Name, DatumVersion>,
 }
 
 impl View {
-    /// A view that begins with the whole datum.
+    /// Creates a view from a snapshot.
     pub(super) fn new(version: DatumVersion, publishers: Vec<Arc<Publisher>>) -> Self {
         Self {
             version,
@@ -37,12 +38,12 @@ impl View {
         }
     }
 
-    /// Everybody in it.
+    /// All publishers.
     pub(super) fn publishers(&self) -> Vec<Arc<Publisher>> {
         self.publishers.iter().map(Arc::clone).collect()
     }
 
-    /// Follows the owner to a version by what changed.
+    /// Advances the view to version `to`.
     pub(super) fn apply(&mut self, to: DatumVersion, changes: &[Change]) {
         for change in changes {
             let former = match change {
@@ -58,13 +59,13 @@ impl View {
         }
         self.version = to;
         if self.zone_versions.len() > 2 * limits::ZONES_PER_DATUM_MAX {
-            // Names of zones that came and went are forgotten, at the price of one more push per zone.
+            // Forget the zones that came and went, at the cost of one extra push per zone.
             self.zone_versions.clear();
             self.base = to;
         }
     }
 
-    /// The version of the last change that this part shows.
+    /// The version of the last change that affected this projection.
     pub(super) fn slice_version(&self, slice: &Slice) -> DatumVersion {
         match slice {
             Slice::Zone(zone) | Slice::Packed(Some(zone)) => {
@@ -80,7 +81,7 @@ impl View {
         }
     }
 
-    /// The body of a push of this part of a service, by what operators have set of it. Nothing is packed yet.
+    /// Encodes the uncompressed body of a projection, using the operator settings of the service.
     pub(super) fn encode(
         &self,
         service: &DataInfoId,

@@ -1,7 +1,9 @@
-//! What this node's connections declare under each registration id, and what all of it weighs.
+//! The claims of this node's connections on each registration id, and the memory that they use.
 //!
-//! One declaration of an id stands: of one connection its later word, among several connections the highest (version, stamp). The others are
-//! remembered, and the highest of them stands when the connection of the first ends: a reconnect may have been accepted before what it replaces.
+//! One claim per id is *active*: the latest one within a connection, and the highest (version,
+//! stamp) among connections. The others are kept, and the highest takes over when the active
+//! claim's connection closes. That is needed because a reconnect may be accepted before the
+//! connection that it replaces.
 
 use std::collections::hash_map::Entry;
 use std::hint::black_box;
@@ -24,10 +26,10 @@ use crate::support::tables::{Seed, Table};
 
 use super::service::{Registration, Service};
 
-/// So many registrations are looked at together.
+/// The number of registrations that are prefetched together.
 pub(in crate::session) const LOOKED_AT: usize = 16;
 
-/// Has the memory fetch these bytes, the first few lines of them if they are many.
+/// Prefetches these bytes, up to a few cache lines.
 fn fetch(bytes: &[u8]) {
     const LINE_BYTES: usize = 64;
     const LINES_MAX: usize = 8;
@@ -40,48 +42,50 @@ fn fetch(bytes: &[u8]) {
 pub(in crate::session) struct Publish<'a> {
     pub(in crate::session) data_info_id: &'a DataInfoId,
     pub(in crate::session) register_id: &'a RegisterId,
-    /// The whole of it if another core has made it: none of that is in this core's cache.
+    /// The record, if another core built it. In that case none of it is in this core's cache.
     pub(in crate::session) from_core: Option<&'a Publisher>,
 }
 
-/// What a service takes beside its name and its publishers: its places in the tables of session and owner.
+/// The memory of a service besides its name and publishers: its table entries in the session and
+/// the owner.
 const SERVICE_BYTES: usize = 400;
 
-/// What one connection declared here. What is compared first lies in the set itself.
+/// The claims of one connection. The registration id comes first, because it is stored inline and
+/// compared first.
 type Declared = SmallSet<(RegisterId, DataInfoId)>;
 
-/// What became of a declaration.
+/// The result of recording a claim.
 #[derive(Debug)]
 pub(super) struct Noted {
-    /// Whether it stands, so that the owner must be told.
+    /// Whether the claim is active, and so must be sent to the owner.
     pub(super) stands: bool,
-    /// Whether it is one more of its connection's.
+    /// Whether the connection has one more publisher.
     pub(super) tally: Tally,
-    /// What the same connection had declared, if that stood, and the token under which the owner was told.
+    /// The connection's previous active claim, and the token that it was sent with.
     pub(super) former: Option<(Arc<Publisher>, Token)>,
 }
 
-/// What stood and does not any more.
+/// An active claim that was withdrawn.
 #[derive(Debug)]
 pub(super) struct Withdrawn {
     pub(super) holder: Holder,
     pub(super) order: Order,
-    /// What stands instead.
+    /// The claim that takes over.
     pub(super) successor: Option<Arc<Publisher>>,
 }
 
-/// The registrations of the services whose home is this core.
+/// The claims on the services whose home is this core.
 #[derive(Debug)]
 pub(super) struct Ledger {
     services: Table<DataInfoId, Service>,
-    /// The same services in order.
+    /// The same services in ring order.
     roster: Roster,
-    /// What each connection declared here.
+    /// The claims by connection.
     declared: Table<ConnectId, Declared>,
-    /// What all of it takes of the node's memory.
+    /// The ledger's share of the node's memory budget.
     share: Share,
     count: usize,
-    /// Of the registration ids of all services.
+    /// Hashes the registration ids of all services.
     hasher: RandomState,
 }
 
@@ -101,7 +105,7 @@ impl Ledger {
         self.count
     }
 
-    /// What all of it takes in memory.
+    /// The memory used by all services and claims.
     pub(super) fn bytes(&self) -> usize {
         self.share.used()
     }
@@ -110,7 +114,7 @@ impl Ledger {
         self.services.get(data_info_id)
     }
 
-    /// The services that have registrations here in the order of the ring, from this one on.
+    /// The services with registrations in ring order, starting at `first`.
     pub(super) fn services_from(
         &self,
         first: Option<&DataInfoId>,
@@ -118,7 +122,7 @@ impl Ledger {
         self.roster.from(first)
     }
 
-    /// Those of them whose place on the ring is one of these.
+    /// The services with registrations in this range of ring hashes.
     pub(super) fn services_within(
         &self,
         places: RangeInclusive<u64>,
@@ -136,13 +140,13 @@ impl Ledger {
             .get(&self.hasher, register_id)
     }
 
-    /// How many registrations this connection declared.
+    /// The number of claims of a connection.
     pub(super) fn count_declared(&self, connect_id: ConnectId) -> usize {
         let declared = self.declared.get(&connect_id);
         declared.map_or(0, Declared::len)
     }
 
-    /// What this connection declared for these clients.
+    /// The claims that a connection holds for these clients.
     pub(super) fn declared_for(
         &self,
         connect_id: ConnectId,
@@ -154,7 +158,7 @@ impl Ledger {
             let mut declarations = self.find(data_info_id, register_id)?.declarations();
             declarations.find(|publisher| publisher.holder.connect_id == connect_id)
         };
-        // All of a connection have one address: the first tells whether there is any use in looking at the others.
+        // All claims of a connection have the same address, so the first can rule out the rest.
         let first = declared.clone().next().and_then(by_it);
         let may_be = first.is_some_and(|first| clients.have_some_of(first.address.into()));
         declared.filter(move |declared| {
@@ -163,8 +167,8 @@ impl Ledger {
         })
     }
 
-    /// Has the memory fetch what [`Self::declare`] and the owner will need: first what comes from other cores, then the places of all, then
-    /// what stands there.
+    /// Prefetches what [`Self::claim`] and the owner will need, in passes: the records from other
+    /// cores, then the table entries, then the stored records.
     pub(super) fn look_at(&self, publishes: [Option<Publish<'_>>; LOOKED_AT]) {
         for publish in publishes.iter().flatten() {
             black_box(publish.register_id.is_uuid());
@@ -179,7 +183,7 @@ impl Ledger {
             service.glance(&self.hasher, publish.register_id)
         });
         for publisher in held.iter().flatten() {
-            // Of each part, wherever the compiler has put it.
+            // Touch each field, because the compiler chooses the layout.
             let Publisher {
                 holder,
                 order,
@@ -191,13 +195,16 @@ impl Ledger {
             black_box((register_id.is_uuid(), Arc::strong_count(publisher)));
         }
         for publisher in held.iter().flatten() {
-            // Their memory takes the next texts that come.
+            // The next published data will reuse this memory.
             fetch(publisher.boxes.bytes());
         }
     }
 
-    /// Notes what a connection declared. If it stands, the owner is told under this token. Of what is beyond a limit nothing is noted. From here
-    /// on the id is this core's own copy, the same at one glance.
+    /// Records a claim. If it becomes active, it must be sent to the owner with `token`. A claim
+    /// that exceeds a limit is not recorded.
+    ///
+    /// Replaces `data_info_id` with this core's instance, so that later comparisons need only the
+    /// pointer.
     pub(super) fn declare(
         &mut self,
         data_info_id: &mut DataInfoId,
@@ -254,7 +261,7 @@ impl Ledger {
         })
     }
 
-    /// A connection takes back what it declared under an id. Gives what that means for what stands; nothing if something else stood.
+    /// Removes a connection's claim on an id. Returns `None` unless it was the active claim.
     pub(super) fn withdraw(
         &mut self,
         connect_id: ConnectId,
@@ -287,7 +294,7 @@ impl Ledger {
         })
     }
 
-    /// The owner was told of what stands, under this token.
+    /// Records the token that the active claim was sent with.
     pub(super) fn note_told(
         &mut self,
         data_info_id: &DataInfoId,
@@ -299,7 +306,8 @@ impl Ledger {
         }
     }
 
-    /// The owner does not show what it was told under this token, since this was removed. False if something else stands.
+    /// Records that a tombstone made the owner reject the claim sent with `token`. Returns false if
+    /// another claim is active.
     pub(super) fn note_refused(
         &mut self,
         data_info_id: &DataInfoId,
@@ -314,8 +322,8 @@ impl Ledger {
         true
     }
 
-    /// The owner has no room for what it was told under this token: what stood before it does again. That is what the same connection had
-    /// declared, or else what another did.
+    /// Rolls back the claim sent with `token`, for which the owner had no room. The connection's
+    /// previous claim becomes active again, or else the highest claim of another connection.
     pub(super) fn undo(
         &mut self,
         data_info_id: &DataInfoId,
@@ -346,7 +354,8 @@ impl Ledger {
         }
     }
 
-    /// What the owner was told under one token it will be told again under another. False if something else stands.
+    /// Gives the claim sent with `token` a new token for resending. Returns false if another claim
+    /// is active.
     pub(super) fn tell_later(
         &mut self,
         data_info_id: &DataInfoId,
@@ -359,7 +368,8 @@ impl Ledger {
         registration.map(|it| it.told = again).is_some()
     }
 
-    /// What stands counts as declared after this removal, if it is not outdated: gives it, to be told under this token.
+    /// Raises the active claim's stamp above a removal, and returns the claim to be sent with
+    /// `token`. Returns `None` if its version is below that of the removal.
     pub(super) fn raise_above(
         &mut self,
         data_info_id: &DataInfoId,
@@ -391,13 +401,13 @@ impl Ledger {
             .find_mut(&self.hasher, register_id)
     }
 
-    /// Everything is declared by this session in another life from here on.
+    /// Moves all claims to a new incarnation of this session.
     pub(super) fn live_anew(&mut self, incarnation: u64, is_awaited: impl Fn(Token) -> bool) {
         let services = self.services.values_mut();
         services.for_each(|service| service.live_anew(incarnation, &is_awaited));
     }
 
-    /// Takes a registration out with every declaration of it.
+    /// Removes a registration with all its claims.
     pub(super) fn strike_out(&mut self, data_info_id: &DataInfoId, register_id: &RegisterId) {
         let service = self.services.get(data_info_id);
         let Some(registration) = service.and_then(|service| service.get(&self.hasher, register_id))
@@ -415,7 +425,7 @@ impl Ledger {
         self.drop_registration(data_info_id, register_id);
     }
 
-    /// This connection declared it no longer.
+    /// Removes a claim from the connection's index.
     pub(super) fn forget_declared(
         &mut self,
         connect_id: ConnectId,
@@ -426,7 +436,7 @@ impl Ledger {
         undeclare(&mut self.declared, connect_id, &declaration);
     }
 
-    /// Everything that a connection declared, which is forgotten of it.
+    /// Removes a connection from the index, and returns its claims.
     pub(super) fn take_declared(
         &mut self,
         connect_id: ConnectId,
@@ -435,7 +445,7 @@ impl Ledger {
         declared.unwrap_or_default().into_iter()
     }
 
-    /// Takes one up that was not there.
+    /// Adds a new registration.
     fn add(
         &mut self,
         data_info_id: &DataInfoId,
@@ -513,7 +523,7 @@ fn undeclare(
     }
 }
 
-/// Whether this connection may have one more.
+/// Checks that the connection may have one more claim.
 fn check_count(
     declared: &Table<ConnectId, Declared>,
     connect_id: ConnectId,
@@ -527,7 +537,7 @@ fn check_count(
     }
 }
 
-/// Whether so many bytes may take the place of others.
+/// Checks that the budget allows replacing `replaced` bytes with `bytes`.
 fn check_room(share: &mut Share, replaced: usize, bytes: usize) -> Result<(), Refusal> {
     if bytes <= replaced || share.has_room(bytes - replaced) {
         Ok(())

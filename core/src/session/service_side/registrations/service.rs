@@ -1,4 +1,4 @@
-//! The registrations of one service, found by their id.
+//! The registrations of one service, indexed by registration id.
 
 use std::sync::Arc;
 
@@ -13,27 +13,30 @@ use crate::model::names::{ConnectId, DataInfoId, RegisterId};
 use crate::model::publisher::Publisher;
 use crate::session::refusal::Refusal;
 
-/// One registration id of one service. Small, for every registration looks for one that nobody has looked at for long: two share a cache line.
+/// The claims on one registration id of one service. Lookups usually miss the CPU cache, so this is
+/// small enough for two to share a cache line.
 #[derive(Debug)]
 pub(super) struct Registration {
-    /// The newest declaration: what the owner is told. Its id is that of the registration.
+    /// The active claim, which the owner receives. Its id is the key of this entry.
     pub(super) publisher: Arc<Publisher>,
-    /// Older declarations of the same id by connections that are still there: the newest of them stands again if the holder closes.
+    /// Older claims of other open connections. The highest takes over if the active claim's
+    /// connection closes.
     displaced: ThinVec<Arc<Publisher>>,
-    /// The last time that the owner was told: what was told before need not be told again.
+    /// The token of the latest change sent to the owner. Earlier changes need no resend.
     pub(super) told: Token,
 }
 
-/// The owner was told, and does not show it. No change has this token.
+/// Marks a claim that the owner rejected. No change has this token.
 const REFUSED: Token = Token(u64::MAX);
 
-/// The owner was told, and has answered, perhaps to a former life of this session. No change has this token.
+/// Marks a claim that the owner confirmed, possibly to an earlier incarnation of this session. No
+/// change has this token.
 const CONFIRMED: Token = Token(0);
 
-/// All of one service, in no order. Who has the services has the one hasher for all.
+/// The registrations of one service, unordered. The ledger passes in one hasher for all services.
 #[derive(Debug)]
 pub(super) struct Service {
-    /// This core's own copy: what another core sends has that core's.
+    /// This core's instance of the id. Messages from other cores carry their own instances.
     data_info_id: DataInfoId,
     registrations: HashTable<Registration>,
 }
@@ -78,7 +81,7 @@ impl Service {
             .find_mut(hash, |registration| registration.has_id(register_id))
     }
 
-    /// What most likely has this id, found without a look at it.
+    /// The most likely match for an id, found by hash alone so that the record is not read.
     pub(super) fn glance(
         &self,
         hasher: &RandomState,
@@ -89,7 +92,7 @@ impl Service {
         found.map(|registration| &registration.publisher)
     }
 
-    /// All of it is declared by this session in another life from here on. What is awaited is told anew in that.
+    /// Moves all claims to a new incarnation of this session. Unconfirmed ones are resent under it.
     pub(super) fn live_anew(&mut self, incarnation: u64, is_awaited: impl Fn(Token) -> bool) {
         for registration in &mut self.registrations {
             if registration.is_confirmed(&is_awaited) {
@@ -102,7 +105,7 @@ impl Service {
         }
     }
 
-    /// Adds one whose id is not there.
+    /// Adds a registration whose id is not present.
     pub(super) fn insert(&mut self, hasher: &RandomState, registration: Registration) {
         let hash_of = |it: &Registration| hasher.hash_one(&it.publisher.register_id);
         let hash = hash_of(&registration);
@@ -127,8 +130,8 @@ impl Service {
         }
     }
 
-    /// Each place of the table from this one on, with who is there. A place names the size of the table too: when that has grown
-    /// since, the walk begins anew.
+    /// Scans the table from `start`, including vacant positions. A position includes the table's
+    /// size, so the scan restarts if the table has grown.
     pub(super) fn places_from(
         &self,
         start: u64,
@@ -162,22 +165,23 @@ impl Registration {
         }
     }
 
-    /// Whether the owner does not show what stands.
+    /// Whether the owner rejected the active claim.
     pub(super) fn is_refused(&self) -> bool {
         self.told == REFUSED
     }
 
-    /// The owner does not show it.
+    /// Marks the active claim as rejected by the owner.
     pub(super) fn refuse(&mut self) {
         self.told = REFUSED;
     }
 
-    /// The owner has what stands.
+    /// Marks the active claim as stored by the owner.
     pub(super) fn confirm(&mut self) {
         self.told = CONFIRMED;
     }
 
-    /// Whether the owner has answered this life of the session that it shows what stands, or would if nothing newer did.
+    /// Whether the owner has confirmed the active claim to this incarnation. The owner lists it,
+    /// unless it has a newer one.
     pub(super) fn is_confirmed(&self, is_awaited: impl Fn(Token) -> bool) -> bool {
         !matches!(self.told, CONFIRMED | REFUSED) && !is_awaited(self.told)
     }
@@ -186,7 +190,7 @@ impl Registration {
         self.publisher.register_id == *register_id
     }
 
-    /// All declarations, that of the holder last.
+    /// All claims, the active one last.
     pub(super) fn declarations(&self) -> impl Iterator<Item = &Arc<Publisher>> {
         self.displaced.iter().chain([&self.publisher])
     }
@@ -200,14 +204,14 @@ impl Registration {
         self.keep_displaced(|other| other.holder.connect_id != connect_id);
     }
 
-    /// Keeps an older declaration in the place of what its connection had declared.
+    /// Stores an inactive claim, replacing any earlier one of its connection.
     pub(super) fn displace(&mut self, publisher: Arc<Publisher>) {
         self.displaced
             .retain(|other| other.holder != publisher.holder);
         self.displaced.push(publisher);
     }
 
-    /// Whether one more connection may declare it.
+    /// Checks that one more connection may claim this id.
     pub(super) fn check_claims(&self) -> Result<(), Refusal> {
         if self.displaced.len() + 1 < limits::CLAIMS_PER_REGISTRATION_MAX {
             Ok(())
@@ -216,14 +220,14 @@ impl Registration {
         }
     }
 
-    /// What all its declarations take in memory.
+    /// The memory used by all claims.
     pub(super) fn weight(&self) -> usize {
         self.declarations()
             .map(|publisher| publisher.weight())
             .sum()
     }
 
-    /// What the declaration of this connection takes, if there is one.
+    /// The memory used by a connection's claim, or zero if it has none.
     pub(super) fn weight_of(&self, connect_id: ConnectId) -> usize {
         let mut declarations = self.declarations();
         let own = declarations.find(|publisher| publisher.holder.connect_id == connect_id);
@@ -241,7 +245,7 @@ impl Registration {
     fn keep_displaced(&mut self, is_kept: impl Fn(&Arc<Publisher>) -> bool) {
         self.displaced.retain(is_kept);
         if self.displaced.is_empty() {
-            // What was emptied keeps memory.
+            // An emptied vector keeps its allocation.
             self.displaced = ThinVec::new();
         }
     }

@@ -1,4 +1,4 @@
-//! Changes that their owner has not confirmed: who waits for the answer, and when the owner is told again.
+//! Changes that the owner has not confirmed, with their waiting requests and resend deadlines.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,33 +15,35 @@ use crate::session::lane::Tally;
 
 use super::Waiting;
 
-/// A change the owner has not confirmed.
+/// A change that the owner has not confirmed.
 #[derive(Debug)]
 pub(super) struct Unconfirmed {
     generation: u32,
     pub(super) data_info_id: DataInfoId,
     pub(super) register_id: RegisterId,
     pub(super) change: Change,
-    /// What the same connection declared under this id since, before the owner had answered.
+    /// The next change that the same connection made to this id before the owner answered.
     pub(super) next: Option<Token>,
-    /// Who waits for the answer; nobody after `ANSWER_WITHIN`, for the session itself vouches for the registration.
+    /// The request that waits for the confirmation. It is answered after `ANSWER_WITHIN` anyway,
+    /// because the session itself keeps the registration.
     pub(super) waiting: Option<Waiting>,
-    /// How often it was overdue since the owner was told last.
+    /// The number of timeouts since the change was last sent.
     pub(super) overdue: u32,
 }
 
-/// What was told.
+/// The content of a change.
 #[derive(Debug)]
 pub(super) enum Change {
-    /// A registration: what stands when it is sent again is sent. With what its connection had declared before, which stands again if the owner
-    /// refuses it.
+    /// A registration. A resend uses the claim that is active at that time. Holds the connection's
+    /// previous claim, which is restored if the owner rejects this one.
     Put(Option<Arc<Publisher>>),
-    /// Boxed, for few changes are removals.
+    /// A removal. Boxed, because few changes are removals.
     Remove(Box<Removal>),
 }
 
 impl Unconfirmed {
-    /// What its connection had declared before it was refused: this one follows what stood before that, and counts in its place.
+    /// Takes over the rollback target and the count change of the preceding change, which the owner
+    /// rejected.
     pub(super) fn follow(&mut self, stood: Option<Arc<Publisher>>, tally: Tally) {
         if let Change::Put(former) = &mut self.change {
             *former = stood;
@@ -52,24 +54,24 @@ impl Unconfirmed {
     }
 }
 
-/// All changes that are not confirmed, each found by its token.
+/// All unconfirmed changes, indexed by token.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
     slots: Slab<Unconfirmed>,
     generation: u32,
-    /// Sent in this turn; what is not confirmed at its end gets a deadline.
+    /// The changes sent in this turn. Those still unconfirmed at its end get a deadline.
     sent: Vec<Token>,
     deadlines: VecDeque<(Instant, Token)>,
 }
 
 impl Changes {
-    /// The token of the next change, unless none follows.
+    /// The token that the next inserted change will have.
     pub(super) fn next_token(&self) -> Token {
         let generation = self.generation.wrapping_add(1);
         Token(u64::from(generation) << 32 | self.slots.vacant_key() as u64)
     }
 
-    /// Waits until the owner has confirmed the change with the next token.
+    /// Adds a change, whose token must come from [`Self::next_token`].
     pub(super) fn await_done(
         &mut self,
         token: Token,
@@ -97,7 +99,7 @@ impl Changes {
         self.slots.get_mut(place)
     }
 
-    /// Whether the owner has not confirmed it.
+    /// Whether the change is still unconfirmed.
     pub(super) fn have(&self, token: Token) -> bool {
         self.place_of(token).is_some()
     }
@@ -108,7 +110,8 @@ impl Changes {
         (u64::from(unconfirmed.generation) == token >> 32).then_some(place)
     }
 
-    /// Those about certain services, in the order in which they were first told.
+    /// The tokens of the changes to the selected services, in the order in which they were first
+    /// sent.
     pub(super) fn of(&self, is_meant: impl Fn(&DataInfoId) -> bool) -> Vec<Token> {
         let meant = self
             .slots
@@ -134,11 +137,11 @@ impl Changes {
         }
     }
 
-    /// What was sent in this turn and is not confirmed has a deadline from here on.
+    /// Gives a deadline to each change of this turn that is still unconfirmed.
     pub(super) fn end_turn(&mut self, now: Instant) {
         for &token in &self.sent {
             if self.have(token) {
-                // Bounded by what is unconfirmed: each has one deadline.
+                // Bounded by the unconfirmed changes: each has one deadline.
                 self.deadlines
                     .push_back((now + limits::ANSWER_WITHIN, token));
             }
@@ -146,7 +149,7 @@ impl Changes {
         self.sent.clear();
     }
 
-    /// The next whose owner is silent for too long.
+    /// Takes the next change whose deadline has passed.
     pub(super) fn pop_overdue(&mut self, now: Instant) -> Option<Token> {
         let &(at, token) = self.deadlines.front()?;
         if at > now {
@@ -156,9 +159,9 @@ impl Changes {
         Some(token)
     }
 
-    /// It is told again, and once more after a while.
+    /// Sets the next deadline of an overdue change.
     pub(super) fn retry_at(&mut self, at: Instant, token: Token) {
-        // Bounded by what is unconfirmed: this is the only deadline it has.
+        // Bounded by the unconfirmed changes: this is the only deadline that the change has.
         self.deadlines.push_back((at, token));
     }
 }
