@@ -9,7 +9,8 @@ pub(in crate::session) trait TableIndex: Copy {
     fn position(self) -> usize;
 }
 
-/// Declares the index of one table. It is one more than the position, so that an absent one takes no room of its own.
+/// Defines the index type of one table. It stores the position plus one, so an `Option` of it needs
+/// no extra space.
 macro_rules! index {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*

@@ -204,7 +204,7 @@ impl Among {
         self.take_declared().expect("it has a claim")
     }
 
-    /// The claims in the resync to the next owner.
+    /// Takes the resync that was sent to the next owner, if any.
     fn take_declared(&mut self) -> Option<Declare> {
         let of_slot = |(node, content): (NodeId, Content)| match content {
             Content::Declare(declare) if node == NEXT => Some(declare),
