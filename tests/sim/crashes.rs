@@ -80,9 +80,10 @@ pub(crate) fn run_with(
         }
         let is_over = world.now.monotonic > back
             && world.cores.iter().all(|core| core.data().awaiting() == 0);
-        let step = match world.now.monotonic < back {
-            true => TICK * 2,
-            false => TICK * 20,
+        let step = if world.now.monotonic < back {
+            TICK * 2
+        } else {
+            TICK * 20
         };
         life::step(&mut world, step)?;
         if is_over {
@@ -163,9 +164,10 @@ impl World {
             let id = &self.services[service];
             let owner = self.owner_of(id);
             let datum = self.cores[owner].data().datum(id);
-            let loss = match self.cores[owner].is_cautious {
-                true => Loss::Power,
-                false => loss,
+            let loss = if self.cores[owner].is_cautious {
+                Loss::Power
+            } else {
+                loss
             };
             self.truth.restart(service, datum, loss);
         }
@@ -219,9 +221,10 @@ impl World {
         let found = one.disk_mut().replay(shard, tables, key);
         let is_cautious = found.former.has_gap;
         let lacks_log = found.lacks_log;
-        let floor = match forgets_ceiling {
-            true => DatumVersion::NOTHING_KNOWN,
-            false => found.replayed.highest,
+        let floor = if forgets_ceiling {
+            DatumVersion::NOTHING_KNOWN
+        } else {
+            found.replayed.highest
         };
         let journal = Journal::new(
             Life {
@@ -234,9 +237,10 @@ impl World {
             found.former,
             floor,
         );
-        let grace = match forgets_grace {
-            true => Duration::ZERO,
-            false => limits::RETURN_GRACE,
+        let grace = if forgets_grace {
+            Duration::ZERO
+        } else {
+            limits::RETURN_GRACE
         };
         let mut data = Data::new(tables, floor, journal).protecting(limits::PROTECT);
         let services = found.replayed.services;

@@ -220,9 +220,10 @@ impl World {
         }
         if self.is_lossless() && self.random.chance(3) {
             let hour = self.random.below(3_600_000);
-            match self.random.chance(500) {
-                true => self.now.wall_ms += hour,
-                false => self.now.wall_ms -= hour,
+            if self.random.chance(500) {
+                self.now.wall_ms += hour;
+            } else {
+                self.now.wall_ms -= hour;
             }
         }
     }
@@ -323,9 +324,10 @@ impl World {
     fn kill(&mut self, client: usize) {
         self.add_publisher(client);
         self.send_requests();
-        let (noticed, ended_by) = match self.random.chance(700) {
-            true => (Duration::from_millis(self.random.below(300)), EndedBy::Peer),
-            false => (Duration::from_secs(5), EndedBy::Silence),
+        let (noticed, ended_by) = if self.random.chance(700) {
+            (Duration::from_millis(self.random.below(300)), EndedBy::Peer)
+        } else {
+            (Duration::from_secs(5), EndedBy::Silence)
         };
         self.leave(client, noticed, ended_by);
         self.clients[client].lives = false;

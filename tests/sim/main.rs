@@ -371,9 +371,10 @@ fn is_found(bug: Planted) {
         _ if is_of_restart => crashes::run,
         _ => life::run,
     };
-    let sizes = match is_of_restart {
-        true => &SIZES[..3],
-        false => &SIZES[1..],
+    let sizes = if is_of_restart {
+        &SIZES[..3]
+    } else {
+        &SIZES[1..]
     };
     // Some show themselves in one world of a hundred.
     let seeds = SEEDS.into_iter().chain(1_000..1_200);

@@ -304,9 +304,10 @@ impl Trial {
             step(&mut self.world, TICK)?;
             let now = self.world.now.monotonic;
             let mut cores = self.world.cores.iter();
-            match cores.any(|core| core.data().journal().trouble().is_some()) {
-                true => self.past.retain(|(at, _)| is_on_medium(*at, now)),
-                false => self.past.push((now, self.world.published())),
+            if cores.any(|core| core.data().journal().trouble().is_some()) {
+                self.past.retain(|(at, _)| is_on_medium(*at, now));
+            } else {
+                self.past.push((now, self.world.published()));
             }
         }
         Ok(())
@@ -442,9 +443,10 @@ impl Trial {
         let before = world.published();
         world.go_down(Loss::Power, &mut Fate::Nothing);
         let after = world.published();
-        match before == after {
-            true => Ok(()),
-            false => Err(format!("{before:?} at rest, {after:?} recovered")),
+        if before == after {
+            Ok(())
+        } else {
+            Err(format!("{before:?} at rest, {after:?} recovered"))
         }
     }
 }

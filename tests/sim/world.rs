@@ -250,9 +250,10 @@ impl World {
     /// When a connection was accepted, by the clock of this node: now and then another connection that came later was accepted before it.
     fn stamp(&mut self, node: usize) -> u64 {
         let skew_ms = [10_000, 15_000, 5_000][node];
-        let early_ms = match !self.calm && self.random.chance(200) {
-            true => self.random.below(3_000),
-            false => 0,
+        let early_ms = if !self.calm && self.random.chance(200) {
+            self.random.below(3_000)
+        } else {
+            0
         };
         let clock = &mut self.stamp_clocks[node];
         *clock = (*clock).max(self.now.wall_ms + skew_ms);

@@ -131,7 +131,8 @@ impl Client {
     pub(super) fn on_answer(
         &mut self,
         now: Instant,
-        (reply_to, answer): (ReplyTo, &Answer),
+        reply_to: ReplyTo,
+        answer: &Answer,
         newest: &[Option<(i64, Counter)>],
     ) {
         let answered = match (&mut self.library, answer) {

@@ -30,9 +30,10 @@ impl World {
         left: &mut Left,
     ) -> (Data, Disk) {
         let is_divided_anew = left.shards.len() != usize::from(cores);
-        let (disk, mut former) = match is_divided_anew {
-            true => Default::default(),
-            false => std::mem::take(&mut left.shards[core.index()]),
+        let (disk, mut former) = if is_divided_anew {
+            Default::default()
+        } else {
+            std::mem::take(&mut left.shards[core.index()])
         };
         former.needs_snapshot |= is_divided_anew;
         let life = Life {

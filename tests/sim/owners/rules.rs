@@ -56,11 +56,12 @@ impl Versions {
             .0
             .entry((service, version))
             .or_insert_with(|| list.clone());
-        match known == list {
-            true => Ok(()),
-            false => Err(format!(
+        if known == list {
+            Ok(())
+        } else {
+            Err(format!(
                 "service {service} has version {version} with {known:?} and with {list:?}"
-            )),
+            ))
         }
     }
 }
@@ -70,7 +71,8 @@ impl Confirmed {
     pub(super) fn check(
         self,
         id: &str,
-        (version, newest): (i64, Counter),
+        version: i64,
+        newest: Counter,
         list: &List,
     ) -> Result<(), String> {
         let mut ownerships = self.counter.0..=newest.0;
@@ -80,9 +82,10 @@ impl Confirmed {
             Some((confirmed, _)) => shown >= Some(confirmed),
             None => shown.is_none(),
         };
-        match is_right || !is_later || version <= self.above {
-            true => Ok(()),
-            false => Err(format!("{id} is shown as {shown:?}, though {self:?}")),
+        if is_right || !is_later || version <= self.above {
+            Ok(())
+        } else {
+            Err(format!("{id} is shown as {shown:?}, though {self:?}"))
         }
     }
 }

@@ -142,7 +142,7 @@ impl World {
         for client in &mut self.clients {
             if client.wire.is_some_and(is_here) {
                 let now = self.now.monotonic;
-                client.on_answer(now, (reply_to, answer), &newest);
+                client.on_answer(now, reply_to, answer, &newest);
             }
         }
     }
@@ -237,7 +237,7 @@ impl World {
         let clients = &self.clients;
         for (id, confirmed) in clients.iter().flat_map(|client| client.confirmed(service)) {
             if confirmed.word.is_some() || !is_forgotten(id) {
-                let checked = confirmed.check(id, (version, counter), &list);
+                let checked = confirmed.check(id, version, counter, &list);
                 checked.map_err(|what| format!("service {service} version {version}: {what}"))?;
             }
         }
@@ -249,11 +249,11 @@ impl World {
             .seen
             .entry(service)
             .or_default();
-        match version > seen.version {
-            true => seen
-                .take(version, list, of)
-                .map_err(|what| format!("service {service} version {version}: {what}")),
-            false => Ok(()),
+        if version > seen.version {
+            seen.take(version, list, of)
+                .map_err(|what| format!("service {service} version {version}: {what}"))
+        } else {
+            Ok(())
         }
     }
 }
