@@ -1,5 +1,5 @@
-//! A push to a thousand subscribers costs one encoding and no allocation per subscriber, and a service that is empty little memory: counted,
-//! not believed.
+//! Counts allocations. A push to 1,000 subscribers is encoded once and allocates nothing per
+//! subscriber, and an empty service takes little memory.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -20,13 +20,14 @@ use rollcall_core::session::{Event, Place, Session};
 use rollcall_core::support::tables::Seed;
 
 const SUBSCRIBERS: u32 = 1000;
-/// The record, its notice, the body and what holds it: none of it per subscriber.
+/// Covers the publisher record, the notice, the push body and their containers. Nothing is
+/// allocated per subscriber.
 const ALLOCATIONS_PER_CHANGE_MAX: u64 = 40;
 
-/// With its name of 55 bytes.
+/// Includes the service's name of 55 bytes.
 const SERVICE_BYTES_MAX: i64 = 400;
 
-/// The system's allocator, counting.
+/// The system allocator, with counters.
 struct Counting;
 
 thread_local! {
@@ -40,12 +41,14 @@ fn count_bytes(layout: Layout, sign: i64) {
 }
 
 #[expect(unsafe_code, reason = "only a global allocator sees every allocation")]
-// SAFETY: everything is the system allocator's; counting touches a thread-local cell that needs no allocation.
+// SAFETY: every call is forwarded to the system allocator. Counting uses thread-local cells, which
+// do not allocate.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         ALLOCATIONS.with(|count| count.set(count.get() + 1));
         count_bytes(layout, 1);
-        // SAFETY: the caller's promises are those that the system allocator asks for.
+        // SAFETY: the caller upholds the contract of `GlobalAlloc`, which is the system allocator's
+        // too.
         unsafe { System.alloc(layout) }
     }
 
@@ -117,7 +120,7 @@ impl Node {
         self.engine.output.clients = effects;
     }
 
-    /// What was pushed is sent and acknowledged; gives how many that were.
+    /// Sends and acknowledges all pushes. Returns their number.
     fn deliver(&mut self) -> usize {
         let mut delivered = 0;
         while !self.pushed.is_empty() {
@@ -242,7 +245,7 @@ fn a_change_pushed_to_a_thousand_subscribers_allocates_nothing_for_each() {
     assert_eq!(acknowledged, 0);
 }
 
-/// Once its publisher is gone for longer than anything is remembered of that, only the version of a service is kept.
+/// Once the tombstone of its last publisher has expired, a service keeps only its version.
 #[test]
 fn a_service_without_publishers_takes_little_memory() {
     const SERVICES: usize = 20_000;

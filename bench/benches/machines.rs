@@ -1,4 +1,5 @@
-//! What do the decisions of a registry cost: keeping a registration, and a change for 1,000 subscribers without a kernel?
+//! Benchmarks of the state machines without I/O: storing a registration, and delivering a change to
+//! 1,000 subscribers.
 
 use std::hint::black_box;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -30,7 +31,7 @@ const ME: Member = Member {
     core: CoreId(0),
 };
 const SEED: Seed = Seed(7);
-/// So many registrations, or deliveries, are counted together.
+/// The number of registrations or deliveries that are counted together.
 const LOT: usize = 1_000;
 
 fn now(ms: u64) -> Now {
@@ -69,7 +70,8 @@ fn boxes(change: u64) -> Boxes {
     [text.as_str()].into_iter().collect()
 }
 
-/// What does an owner need to keep a registration, in a service of so many publishers?
+/// Measures how long an owner takes to store a registration, by the number of publishers in the
+/// service.
 fn datum_put(c: &mut Criterion) {
     let mut group = c.benchmark_group("datum_put");
     for publishers in [10, 1_000, 10_000] {
@@ -134,7 +136,7 @@ fn address() -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, 12_200))
 }
 
-/// One core's machines and as many clients as subscribe to one service.
+/// One engine and its simulated clients.
 struct Core {
     engine: Engine,
     /// Swapped with the engine's client effects, so that both keep their capacity.
@@ -176,7 +178,8 @@ impl Core {
         });
     }
 
-    /// Others connect, and get what it takes to publish: ten publishers each, fifty to a service.
+    /// Opens connections for background publishers and returns their registrations: ten per
+    /// connection, fifty per service.
     fn others(&mut self, numbers: Range<usize>, version: u8) -> Vec<(usize, Declared, Boxes)> {
         let (like, boxes) = (declared(3, 0, version.into()), boxes(version.into()));
         let other = |number: usize| {
@@ -216,7 +219,8 @@ impl Core {
         });
     }
 
-    /// Publishes a change; every subscriber is pushed and acknowledges. Answers with the number of pushes.
+    /// Publishes a change, which every subscriber receives and acknowledges. Returns the number of
+    /// pushes.
     fn change(&mut self) -> usize {
         self.changes += 1;
         self.engine.set_time(now(1 + self.changes));
@@ -306,7 +310,8 @@ fn declared(kind: u16, number: usize, version: i64) -> Declared {
     }
 }
 
-/// What is our own share of a change for N subscribers: decide, encode once, write each prefix, take each acknowledgement?
+/// Measures a change for N subscribers: scheduling, one encoding, and a frame prefix and an
+/// acknowledgement per subscriber.
 fn fan_out(c: &mut Criterion) {
     let mut group = c.benchmark_group("change_for_subscribers");
     for subscribers in [1, 1_000] {
@@ -319,8 +324,8 @@ fn fan_out(c: &mut Criterion) {
     group.finish();
 }
 
-/// Do a registration and a delivery cost more where a core holds many publishers and as many subscriptions? `bench/instructions` says at how many
-/// it wants them counted.
+/// Measures a registration and a delivery on a core that holds many other publishers and
+/// subscriptions. `bench/instructions` sets their numbers in `ROLLCALL_COUNTED_AT`.
 fn among_others(c: &mut Criterion) {
     let counted_at = std::env::var("ROLLCALL_COUNTED_AT").ok();
     let count = |switch: &str| {
@@ -358,7 +363,7 @@ fn among_others(c: &mut Criterion) {
     }
 }
 
-/// Callgrind knows it by its name.
+/// Callgrind counts the instructions inside this function, which it finds by name.
 #[inline(never)]
 fn counted(work: Box<dyn FnOnce() + '_>) {
     work();

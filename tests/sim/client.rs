@@ -1,5 +1,6 @@
-//! A client that behaves as the Java client does: registers anew on every connection, resends what is not answered, and takes a
-//! push only if its version is above what it holds.
+//! A simulated client that behaves like the Java client: it registers again on every connection,
+//! resends unanswered requests, and accepts a push only if its version is newer than the one it
+//! holds.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -11,20 +12,21 @@ use rollcall_core::session::request::{Declared, Request};
 
 use crate::world::ConnectionKey;
 
-/// What a client reads in a push: the texts by zone.
+/// The content of a push: the published texts by zone.
 pub(crate) type Zones = BTreeMap<String, Vec<String>>;
 
 pub(crate) struct Client {
-    /// How far its clock is from that of the world, in milliseconds.
+    /// The offset of the client's clock from the world's.
     pub(crate) clock_ms: i64,
-    /// It gives its registrations a new timestamp on each connection, as the Java client does; the Node client does not.
+    /// Whether registrations get a new timestamp on each connection. The Java client does this; the
+    /// Node.js client does not.
     pub(crate) renews_timestamps: bool,
     pub(crate) peer: SocketAddr,
-    /// Its process lives.
+    /// Whether the client's process is running.
     pub(crate) lives: bool,
     pub(crate) connection: Option<ConnectionKey>,
     pub(crate) reconnects_at: Instant,
-    /// Waits for each answer before it sends the next request.
+    /// Whether the client waits for each response before it sends the next request.
     pub(crate) one_at_a_time: bool,
     pub(crate) publishers: Vec<Publishing>,
     pub(crate) subscribers: Vec<Subscribing>,
@@ -37,10 +39,10 @@ pub(crate) struct Publishing {
     pub(crate) version: i64,
     pub(crate) timestamp: i64,
     pub(crate) text: String,
-    /// False while it is being taken back.
+    /// False while the publisher is being unregistered.
     pub(crate) wanted: bool,
     pub(crate) sending: Sending,
-    /// What was acknowledged last, and on which connection.
+    /// The last acknowledged version and the connection it was acknowledged on.
     pub(crate) acknowledged: Option<(i64, ConnectionKey)>,
 }
 
@@ -54,7 +56,7 @@ pub(crate) struct Subscribing {
     pub(crate) held: Option<(i64, Zones)>,
 }
 
-/// Where a registration is on its way to the server.
+/// The progress of a registration request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sending {
     Due,
@@ -63,7 +65,7 @@ pub(crate) enum Sending {
 }
 
 impl Sending {
-    /// Whether it has to be sent now: for the first time, or again after a second.
+    /// Whether the request has to be sent: for the first time, or again after one second.
     fn is_due(self, now: Instant) -> bool {
         match self {
             Self::Due => true,
@@ -74,7 +76,7 @@ impl Sending {
 }
 
 impl Client {
-    /// A connection is there: everything is to be registered on it.
+    /// Marks every registration to be sent on the new connection.
     pub(crate) fn on_connected(&mut self, wall_ms: u64, key: ConnectionKey) {
         self.connection = Some(key);
         let timestamp = self.timestamp(wall_ms);
@@ -89,12 +91,12 @@ impl Client {
         }
     }
 
-    /// What its clock says.
+    /// The time on the client's clock.
     pub(crate) fn timestamp(&self, wall_ms: u64) -> i64 {
         wall_ms.cast_signed() + self.clock_ms
     }
 
-    /// The requests it sends now.
+    /// Returns the requests that are due.
     pub(crate) fn requests(&mut self, now: Instant, services: &[DataInfoId]) -> Vec<Request> {
         let waits =
             |sending: Sending| matches!(sending, Sending::SentAt(_)) && !sending.is_due(now);
@@ -115,7 +117,7 @@ impl Client {
         publishers.chain(subscribers).take(limit).collect()
     }
 
-    /// An answer came; those to an older version count for nothing.
+    /// Handles a response. Responses to an older version are ignored.
     pub(crate) fn on_answer(&mut self, key: ConnectionKey, register_id: &str, version: i64) {
         let mut publishers = self.publishers.iter_mut();
         if let Some(one) = publishers.find(|one| one.register_id == register_id)
@@ -136,7 +138,7 @@ impl Client {
             .retain(|one| one.wanted || one.sending != Sending::Answered);
     }
 
-    /// A push came.
+    /// Handles a push.
     pub(crate) fn on_push(&mut self, register_ids: &[String], version: i64, zones: &Zones) {
         for one in &mut self.subscribers {
             let is_newer = one.held.as_ref().is_none_or(|(held, _)| *held < version);

@@ -1,4 +1,5 @@
-//! The seam `Consensus` with the model log behind it: what every machine may rely on, whatever becomes of leaders, answers and followers.
+//! Tests the model log against the contract of `Consensus`, under leader changes, lost responses
+//! and lagging followers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,20 +14,20 @@ use crate::random::Random;
 const NODES: u64 = 3;
 const STEPS: usize = 2_000;
 
-/// One process: what it was told, and what it still waits for.
+/// One process: its replicated state and its pending proposals.
 struct Machine {
     consensus: ModelConsensus,
     state: ClusterState,
     place: Place,
     leadership: Leadership,
-    /// What its own commands came to, in the sequence in which it was told them.
+    /// The outcomes of the commands it applied, in order.
     outcomes: Vec<Outcome>,
     waiting: BTreeSet<Proposal>,
     has_jumped: bool,
     proposed: u64,
 }
 
-/// The state after each place, as whoever was told it first had it.
+/// The state at each log index, as computed by the first process to reach it.
 type History = BTreeMap<Place, ClusterState>;
 
 impl Machine {
@@ -86,7 +87,7 @@ impl Machine {
             self.waiting.remove(&proposal),
             "{proposal:?} was answered twice"
         );
-        // After a jump a command may not have been told by itself.
+        // A snapshot may have covered the command, so that it was never applied here.
         if let (Ok(outcome), false) = (answer, self.has_jumped) {
             assert!(
                 self.outcomes.contains(&outcome),
@@ -104,7 +105,7 @@ fn some_command(random: &mut Random) -> ClusterCommand {
     })
 }
 
-/// The history of one world after everybody heard everything.
+/// Runs one seed until every process has caught up, and returns the history.
 fn run(seed: u64) -> History {
     let mut random = Random::new(seed);
     let (log, mut history) = (ModelLog::default(), History::new());
@@ -131,7 +132,7 @@ fn run(seed: u64) -> History {
     history
 }
 
-/// Ends all trouble.
+/// Heals all faults and checks that the processes converge.
 fn settle(log: &ModelLog, machines: &mut [Machine], history: &mut History) {
     (0..NODES).for_each(|id| log.cut(NodeId(id), false));
     while log.commit() {}

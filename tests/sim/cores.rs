@@ -1,4 +1,5 @@
-//! One core of a made-up node: the real machines, its disk, and its lanes to the others.
+//! One core of a simulated node: the real engine, a simulated disk, and channels to the other
+//! cores.
 
 use std::collections::VecDeque;
 
@@ -16,10 +17,10 @@ use crate::disk::{Disk, Done};
 use crate::observer::ShardObserver;
 use crate::world::Size;
 
-/// Slots of a world: few, so that each has several services or none.
+/// The slot count of a world with several nodes. It is small, so that services share slots.
 const SLOTS: SlotCount = SlotCount::new(16);
 
-/// Who has which slot in a world of this size.
+/// The slot table of a world of this size.
 pub(crate) fn table_of(size: Size) -> slots::Table {
     let node = |number| Node {
         id: NodeId(number),
@@ -48,23 +49,23 @@ pub(crate) struct Core {
     pub(crate) member: Member,
     pub(crate) engine: Engine<ShardObserver>,
     pub(crate) disk: Option<Disk>,
-    /// What its disk is said to have done though it has not.
+    /// A result that the `WriteAnsweredEarly` bug reports before the disk has done the write.
     pub(crate) early: Option<Done>,
     /// The write that was reported as done. The disk gets it with the next write.
     pub(crate) unwritten: Option<Operation>,
-    /// Its start has found that something may have been shown which is not there.
+    /// Whether recovery found a gap: something may have been pushed that the journal lacks.
     pub(crate) is_cautious: bool,
-    /// It has lost the ceilings of its versions, too.
+    /// Whether a log segment is missing, and with it the version limits.
     pub(crate) lacks_log: bool,
-    /// When its disk was last in trouble.
+    /// When the journal was last degraded.
     pub(crate) troubled_at: Option<Instant>,
     pub(crate) lanes: Vec<LaneTo>,
-    /// The generation of each slot, and those that are free.
+    /// The generation of each connection slot. `free` lists the unused slots.
     generations: Vec<u32>,
     pub(crate) free: Vec<u32>,
 }
 
-/// A lane with one slot: what does not fit waits in the sender's outbox.
+/// A channel to another core that holds one batch. Further messages wait in the sender's outbox.
 #[derive(Default)]
 pub(crate) struct LaneTo {
     pub(crate) outbox: VecDeque<Lane>,
@@ -89,7 +90,8 @@ impl Core {
         }
     }
 
-    /// A slot that was free, the one that became so last.
+    /// Allocates a connection slot, reusing the one freed last. Returns the slot and its
+    /// generation.
     pub(crate) fn take_slot(&mut self) -> (u32, u32) {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.generations.push(0);
@@ -108,7 +110,7 @@ impl Core {
         self.disk.as_mut().expect("a world with disks")
     }
 
-    /// The process is started again: only its disk, and the numbers of connections, go on.
+    /// Restarts the process. Only the disk and the connection generations survive.
     pub(crate) fn begin_life(&mut self, engine: Engine<ShardObserver>) {
         self.engine = engine;
         self.lanes.fill_with(LaneTo::default);

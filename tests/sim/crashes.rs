@@ -1,4 +1,5 @@
-//! A node whose process or machine goes down at any moment and comes back on what its disk has: its clients may hardly notice.
+//! Kills a node or cuts its power at random moments and restarts it from its journal. Subscribers
+//! must not lose live publishers or see versions go back.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,29 +22,31 @@ use crate::world::{ConnectionKey, Size, World};
 
 pub(crate) const SYNC_EVERY: Duration = Duration::from_secs(1);
 pub(crate) const INTERVAL: Durability = Durability::Interval(SYNC_EVERY);
-/// Journals believe to be among so many that a log is replaced as soon as it has 640 bytes more than twice what is live.
+/// The shard count given to the journals. It is so large that a log is compacted once it exceeds
+/// twice the live data by 640 bytes.
 const SHARDS: u16 = u16::MAX;
-/// Clients need so long to come back.
+/// The time within which all clients reconnect.
 const RETURN: Duration = Duration::from_secs(15);
-/// After trouble with the disk something may have been shown that is not written.
+/// For this long after a disk error, something may have been pushed that is not written.
 const TROUBLE_FORGOTTEN: Duration = Duration::from_millis(500);
 
-/// The newest version of each service.
+/// The latest version of each service.
 pub(crate) type Versions = Vec<Option<i64>>;
 
-/// What goes down.
+/// The kind of crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Loss {
     Process,
     Power,
 }
 
-/// Crashes amid all the work of clients that have no accident of their own; at the end everything must come right.
+/// Crashes the node repeatedly while well-behaved clients work, then checks that the state
+/// converges.
 pub(crate) fn run(seed: u64, size: Size, planted: Option<Planted>) -> Result<u64, String> {
     run_with(seed, size, planted, Seed(seed), INTERVAL)
 }
 
-/// The same with tables of another seed, which must make no difference, and this durability.
+/// Like `run`, with this durability and this hash seed. The hash seed must not affect the result.
 pub(crate) fn run_with(
     seed: u64,
     size: Size,
@@ -64,13 +67,15 @@ pub(crate) fn run_with(
             2 => Loss::Power,
             _ => Loss::Process,
         });
-        // Versions that were given while the disk failed have no ceiling there: only the clock is above them.
+        // Versions issued while the disk failed have no version limit on disk, so only the clock
+        // keeps later versions above them.
         if world.random.chance(500) && !world.clock_counts {
             let hour = world.random.below(3_600_000);
             world.now.wall_ms -= hour;
         }
     }
-    // Most of those who are awaited may be dead by now: then the grace is as long as it may be.
+    // Most awaited publishers may be dead, in which case the grace period is extended to its
+    // maximum.
     let back = world.now.monotonic + RETURN;
     let end = back + limits::RETURN_GRACE_MAX;
     while world.now.monotonic < end {
@@ -114,14 +119,15 @@ impl World {
         }
     }
 
-    /// The only node goes down, at a bad moment for its disks, and is started again at once.
+    /// Crashes the only node, with a random outcome for pending disk operations, and restarts it at
+    /// once.
     fn crash(&mut self, loss: Loss) {
         let mut random = Random::new(self.random.next());
         self.go_down(loss, &mut Fate::Random(&mut random));
         (0..self.cores.len()).for_each(|core| self.finish_start(core));
     }
 
-    /// The only node goes down; it has read what its disks have.
+    /// Crashes the only node and replays its journals.
     pub(crate) fn go_down(&mut self, loss: Loss, fate: &mut Fate<'_>) {
         let now = self.now.monotonic;
         (0..self.cores.len()).for_each(|core| self.notice_trouble(core));
@@ -149,7 +155,7 @@ impl World {
         }
         let recovered = self.published();
         let is_safe = loss == Loss::Process || self.durability == Durability::Always;
-        // What is known to have a gap is shown with as much caution as after a loss of power, and no less.
+        // A journal that knows it has a gap must recover as cautiously as after a power loss.
         let is_cautious =
             |(core, troubled): (&Core, &bool)| core.is_cautious && !core.lacks_log || !troubled;
         let is_marked = !is_trusted && self.cores.iter().zip(&troubled).all(is_cautious);
@@ -172,7 +178,7 @@ impl World {
             self.truth.restart(service, datum, loss);
         }
         if !is_trusted && !is_marked {
-            // What was shown without being written may be lost, and its versions with it.
+            // What was pushed without being written may be lost, along with its versions.
             for one in self
                 .clients
                 .iter_mut()
@@ -183,7 +189,8 @@ impl World {
         }
     }
 
-    /// What is known of nobody may be missing until its client is back: it was lost with the power.
+    /// Allows publishers that were lost in a power loss to be missing until their client
+    /// reconnects.
     fn forgive_lost(&mut self) {
         let datums = self.services.iter().filter_map(|id| {
             let owner = self.owner_of(id);
@@ -254,7 +261,7 @@ impl World {
         one.lacks_log = lacks_log;
     }
 
-    /// Nothing is served before the journal says that it may be.
+    /// Runs the journal until the shard may serve, as the production worker does at startup.
     pub(crate) fn finish_start(&mut self, core: usize) {
         while !self.steps.is_down && !self.cores[core].data().journal().is_ready() {
             let far = self.now.monotonic + Duration::from_secs(1);
@@ -265,12 +272,13 @@ impl World {
     }
 }
 
-/// Whether what there is has come as far as what there was.
+/// Whether every service in `has` has reached its version in `had`.
 pub(crate) fn is_all_there(had: &Versions, has: &Versions) -> bool {
     had.iter().zip(has).all(|(had, has)| had <= has)
 }
 
-/// Over restarts too: what a subscriber is pushed is no older than what it holds, and lacks nobody who lives and was in it.
+/// Checks that, across restarts, a push is not older than the subscriber's list and drops no live
+/// publisher from it.
 pub(crate) fn check_push(world: &World, key: ConnectionKey, push: &Push) -> Result<(), String> {
     let Some(connection) = world.connections.get(&key) else {
         return Ok(());
@@ -304,13 +312,13 @@ pub(crate) fn check_push(world: &World, key: ConnectionKey, push: &Push) -> Resu
     Ok(())
 }
 
-/// The registration that a published text is of.
+/// The registration id in a published text.
 fn id_of(text: &str) -> &str {
     text.split(' ').next().unwrap_or(text)
 }
 
 impl World {
-    /// The versions of which anybody was told who is still connected.
+    /// The latest version of each service that was pushed on a connection that is still open.
     fn shown(&self) -> Versions {
         let mut shown = vec![None; self.services.len()];
         let open = self.connections.values().filter(|it| it.ended.is_none());
@@ -321,7 +329,8 @@ impl World {
         shown
     }
 
-    /// The versions of what was ever published; that of nothing known needs no record.
+    /// The latest version of each service that ever had a publisher. The initial version needs no
+    /// journal record.
     pub(crate) fn published(&self) -> Versions {
         let versions = self.versions().into_iter();
         versions

@@ -1,5 +1,5 @@
-//! A disk made up from a seed: it takes its time, fails and fills up, tears what was under way when the process or the power went, and
-//! loses what was not synced, in any order.
+//! A simulated disk. It is slow, fails and fills up, tears operations that are in flight at a
+//! crash, and loses unsynced writes in any order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,23 +19,23 @@ use crate::random::Random;
 #[derive(Default)]
 pub(crate) struct Disk {
     kernel: BTreeMap<File, Vec<u8>>,
-    /// The manifest may be an older one than the kernel's.
+    /// The files on stable storage. The manifest may be older than the one in the page cache.
     medium: BTreeMap<File, Vec<u8>>,
     /// Writes since the last sync of their file.
     unsynced: Vec<Written>,
-    /// How many writes there were.
+    /// The number of writes so far.
     writes: u64,
-    /// Removed, and maybe there again after a loss of power.
+    /// Removed files, which may reappear after a power loss.
     removed: BTreeSet<File>,
     under_way: Vec<UnderWay>,
     fails_until: Instant,
-    /// It takes so little time for everything that pushes always wait for it.
+    /// Whether every operation is fast enough that pushes always wait for it.
     pub(crate) is_steady: bool,
-    /// While it fails it is merely full: an empty file has room.
+    /// Whether a failure only means a full disk, so that an empty marker file can still be created.
     takes_notes: bool,
 }
 
-/// Bytes that the kernel has.
+/// A write that is in the page cache.
 struct Written {
     number: u64,
     file: File,
@@ -44,7 +44,7 @@ struct Written {
 }
 
 struct UnderWay {
-    /// Which one of all that were asked of any disk.
+    /// The number of the operation, counted over all disks.
     number: usize,
     at: Instant,
     lane: Lane,
@@ -52,13 +52,14 @@ struct UnderWay {
     found: Option<Content>,
 }
 
-/// What a sync brings to the medium: what the kernel has when it begins, after so many writes.
+/// What a sync makes durable: the cached content of the file when the sync starts, and the write
+/// count at that time.
 struct Content {
     bytes: Vec<u8>,
     writes: u64,
 }
 
-/// An operation that has ended.
+/// A completed operation.
 pub(crate) struct Done {
     pub(crate) lane: Lane,
     pub(crate) result: Result<(), Failure>,
@@ -75,11 +76,12 @@ impl From<Done> for data::Event {
     }
 }
 
-/// What a start finds.
+/// The result of reading a journal at startup.
 pub(crate) struct Found {
     pub(crate) former: Former,
     pub(crate) replayed: Replayed,
-    /// A log had to go that left no room for a snapshot, and with it went its ceilings.
+    /// Whether a log segment was removed to make room for a snapshot, and its version limits with
+    /// it.
     pub(crate) lacks_log: bool,
 }
 
@@ -111,12 +113,12 @@ impl Disk {
         });
     }
 
-    /// Everything fails until then.
+    /// Makes operations fail until this time.
     pub(crate) fn fail_until(&mut self, until: Instant) {
         self.fails_until = until;
     }
 
-    /// The operations that end until then.
+    /// The operations that complete by this time.
     pub(crate) fn due(&self, until: Instant) -> Vec<usize> {
         let due = self.under_way.iter().filter(|it| it.at <= until);
         due.map(|it| it.number).collect()
@@ -183,7 +185,7 @@ impl Disk {
         }
     }
 
-    /// The process is gone: what was under way is done, or not, or a part of it.
+    /// Simulates a killed process: each operation in flight is done fully, partly or not at all.
     pub(crate) fn lose_process(&mut self, fate: &mut Fate<'_>) {
         for lost in std::mem::take(&mut self.under_way) {
             if !fate.keeps(600) {
@@ -199,7 +201,7 @@ impl Disk {
                     self.perform(Operation::Write { file, at, bytes }, None);
                 }
                 Operation::Replace { file, bytes } if !fate.is_whole() => {
-                    // Renamed, and the directory not synced.
+                    // The file was renamed, but the directory was not synced.
                     self.kernel.insert(file, bytes);
                 }
                 Operation::Remove { mut files } => {
@@ -212,7 +214,7 @@ impl Disk {
         }
     }
 
-    /// The power is gone: of what was not synced any part may be there.
+    /// Simulates a power loss: any part of the unsynced data may survive.
     pub(crate) fn lose_power(&mut self, fate: &mut Fate<'_>) {
         self.lose_process(fate);
         for mut written in std::mem::take(&mut self.unsynced) {
@@ -237,7 +239,7 @@ impl Disk {
         self.kernel = self.medium.clone();
     }
 
-    /// Reads what there is, as a start does: torn tails are cut, files that count for nothing removed.
+    /// Reads the journal as startup does: truncates torn tails and removes unreferenced files.
     pub(crate) fn replay(&mut self, shard: u16, tables: Seed, key: u64) -> Found {
         let mut replay = Replay::new(tables);
         let (manifest, mut has_gap) = self.manifest(key);
@@ -267,7 +269,7 @@ impl Disk {
                 Scanned::Damage { .. } => is_damaged = true,
             });
             if scanned.is_err() {
-                // It is set aside.
+                // Startup sets such a segment aside.
                 assert!(is_lost, "a segment of ours");
                 continue;
             }
@@ -300,7 +302,7 @@ impl Disk {
         }
     }
 
-    /// The manifest, and whether it is lost: it is not there, and segments are.
+    /// Returns the manifest and whether it was lost, which means that segments exist without one.
     fn manifest(&self, key: u64) -> (Manifest, bool) {
         if let Some(manifest) = self.kernel.get(&File::Manifest) {
             let manifest = Manifest::decode(manifest).expect("it is replaced as a whole");
@@ -322,7 +324,7 @@ impl Disk {
             File::Segment(number) => kept.iter().any(|(kept, _)| kept == number),
         };
         if let Some(manifest) = self.kernel.get(&File::Manifest) {
-            // Before what only an older one names is gone.
+            // Sync the manifest before removing files that only an older manifest lists.
             self.medium.insert(File::Manifest, manifest.clone());
         }
         let files = self.kernel.keys().copied();
@@ -330,7 +332,7 @@ impl Disk {
         self.remove(&strays);
     }
 
-    /// How long an operation takes: hardly ever long.
+    /// The duration of an operation. Long ones are rare.
     pub(crate) fn delay(&self, random: &mut Random) -> Duration {
         let ms = match random.below(1000) {
             _ if self.is_steady => random.below(10),
@@ -342,17 +344,17 @@ impl Disk {
     }
 }
 
-/// What a crash leaves of that which it may leave or not.
+/// Decides which of the data at risk survives a crash.
 pub(crate) enum Fate<'a> {
     Nothing,
-    /// The first part of everything that has parts, and every second of what has none.
+    /// The first half of everything divisible, and every second indivisible item.
     Half(usize),
     Everything,
     Random(&'a mut Random),
 }
 
 impl Fate<'_> {
-    /// Whether something that may have parts is there.
+    /// Whether at least part of a divisible item survives.
     fn keeps(&mut self, per_mille: u64) -> bool {
         match self {
             Self::Nothing => false,
@@ -361,7 +363,7 @@ impl Fate<'_> {
         }
     }
 
-    /// Whether one of many is there.
+    /// Whether one of many items survives.
     fn keeps_one(&mut self, per_mille: u64) -> bool {
         match self {
             Self::Half(seen) => {
@@ -372,7 +374,7 @@ impl Fate<'_> {
         }
     }
 
-    /// Whether all of it is there, if anything is.
+    /// Whether a surviving item is complete.
     fn is_whole(&mut self) -> bool {
         match self {
             Self::Nothing | Self::Half(_) => false,

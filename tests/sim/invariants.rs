@@ -1,4 +1,5 @@
-//! What must be true at every tick, one function each; they read, draw no number and change nothing but what they remember.
+//! The invariants of the simulator, one function each. They draw no random numbers and change only
+//! their own records, so they do not affect a run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +14,7 @@ use crate::sockets::Push;
 use crate::thieves::called;
 use crate::world::{ConnectionKey, World};
 
-/// What an owner held at one version: zone, text and the client's version by registration id.
+/// The content of a service at one version: zone, text and client version, by registration id.
 pub(crate) type Content = BTreeMap<String, (String, String, i64)>;
 
 /// The version and content of a service at its owner.
@@ -31,10 +32,10 @@ impl OwnerState {
     }
 }
 
-/// What the owners held, version by version.
+/// The content of every service at its owner, by version.
 pub(crate) struct Truth {
     history: Vec<BTreeMap<i64, Content>>,
-    /// Registrations that their client took back, and whether the owner has been without them since.
+    /// Registrations that their client unregistered, and whether the owner has dropped them since.
     gone: BTreeMap<String, bool>,
 }
 
@@ -47,7 +48,7 @@ impl Truth {
         }
     }
 
-    /// A datum may have changed.
+    /// Records the state of a service, which may be unchanged.
     pub(crate) fn record(&mut self, service: usize, state: OwnerState) -> Result<(), String> {
         let OwnerState { version, content } = state;
         for (register_id, is_away) in &mut self.gone {
@@ -75,16 +76,19 @@ impl Truth {
         Ok(())
     }
 
-    /// The owner is back with this datum: what it had given beyond that was shown to nobody, or is given anew.
+    /// The owner restarted with this datum. Forgets later versions, which were never pushed or will
+    /// be issued again.
     pub(crate) fn restart(&mut self, service: usize, datum: Option<&Datum>, loss: Loss) {
         let version = datum.map_or(1, |datum| datum.version().wire());
-        // Records are lost in any order with the power: under the last version there may be another content.
+        // A power loss drops records in any order, so the last version may come back with different
+        // content.
         let is_kept = |known: i64| known < version || known == version && loss == Loss::Process;
         self.history[service].retain(|&known, _| known == 1 || is_kept(known));
         self.gone.clear();
     }
 
-    /// A client was answered; if that was to its last word on a registration, that is gone for good.
+    /// Notes a response to a client. If it confirms an unregistration, the publisher must never
+    /// reappear.
     pub(crate) fn answered(&mut self, client: &Client, register_id: &str, version: i64) {
         let mut publishers = client.publishers.iter();
         let one = publishers.find(|one| one.register_id == register_id);
@@ -93,7 +97,7 @@ impl Truth {
         }
     }
 
-    /// How many versions a service had before this one: 0 is that of nothing known.
+    /// The number of earlier versions of a service. The initial version is number 0.
     pub(crate) fn ordinal(&self, service: usize, version: i64) -> usize {
         self.history[service].range(..version).count()
     }
@@ -118,12 +122,12 @@ pub(crate) fn content_of(datum: &Datum) -> Content {
         .collect()
 }
 
-/// All of a content that anybody sees.
+/// The fields of a content that subscribers see.
 fn shown(content: &Content) -> impl Iterator<Item = (&String, &String, &String)> {
     content.iter().map(|(id, (zone, text, _))| (id, zone, text))
 }
 
-/// The part of a content that a subscriber sees.
+/// The part of a content that a subscriber with this scope and zone sees.
 fn part(content: &Content, scope: &str, zone: &str) -> Zones {
     let mut zones = Zones::new();
     for (publisher_zone, text, _) in content.values() {
@@ -135,7 +139,7 @@ fn part(content: &Content, scope: &str, zone: &str) -> Zones {
     zones
 }
 
-/// All that is true of a push alone.
+/// Checks the invariants of a single push.
 pub(crate) fn check_push(world: &mut World, key: ConnectionKey, push: &Push) -> Result<(), String> {
     a_push_reaches_only_who_asked_there(world, key, push)?;
     a_push_never_goes_back(world, key, push)?;
@@ -145,7 +149,7 @@ pub(crate) fn check_push(world: &mut World, key: ConnectionKey, push: &Push) -> 
     a_push_shows_what_the_owner_had_at_its_version(world, push)
 }
 
-/// All that is true of the world.
+/// Checks the invariants that hold after every tick.
 pub(crate) fn check(world: &mut World) {
     if world.is_lossless()
         && let Err(what) = the_owner_has_what_was_acknowledged(world)
@@ -154,13 +158,13 @@ pub(crate) fn check(world: &mut World) {
     }
 }
 
-/// All that is true of a world in which nothing happened for a while.
+/// Checks the invariants that hold once the world has been quiet for a while.
 pub(crate) fn check_quiet(world: &World) -> Result<(), String> {
     the_owners_hold_what_living_clients_publish(world)?;
     every_subscriber_holds_the_newest(world)
 }
 
-/// A message of one connection never reaches another.
+/// A push reaches only the connection that subscribed.
 fn a_push_reaches_only_who_asked_there(
     world: &World,
     key: ConnectionKey,
@@ -202,7 +206,8 @@ fn a_push_never_goes_back(
     Ok(())
 }
 
-/// No empty or partial push, and pushes of one version are equal: each shows exactly what the owner had at its version.
+/// Each push has exactly the owner's content at its version, so none is partial and pushes of one
+/// version are equal.
 fn a_push_shows_what_the_owner_had_at_its_version(
     world: &World,
     push: &Push,
@@ -220,7 +225,8 @@ fn a_push_shows_what_the_owner_had_at_its_version(
     Ok(())
 }
 
-/// What a client was told is registered stays so while its connection lives, and for the grace if we ended that.
+/// An acknowledged publisher stays registered while its connection is open, and for the grace
+/// period if the server closed it.
 fn the_owner_has_what_was_acknowledged(world: &World) -> Result<(), String> {
     for client in &world.clients {
         for one in client.publishers.iter().filter(|one| one.wanted) {
@@ -243,7 +249,8 @@ fn the_owner_has_what_was_acknowledged(world: &World) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether the client closed a later connection: what it may have declared there anew went with that, and forbids what is older.
+/// Whether the client closed a later connection. That removes what it registered again there and
+/// blocks older registrations.
 fn later_closed(world: &World, key: ConnectionKey) -> bool {
     let Some(connection) = world.connections.get(&key) else {
         return false;
@@ -259,7 +266,7 @@ fn is_protected(world: &World, key: ConnectionKey) -> bool {
     let Some(connection) = world.connections.get(&key) else {
         return false;
     };
-    // A later connection may have taken it over, and taken it along.
+    // A later connection may have taken the publisher over and removed it when it closed.
     let mut others = world.connections.values();
     let is_last =
         !others.any(|other| other.client == connection.client && other.number > connection.number);
@@ -270,7 +277,7 @@ fn is_protected(world: &World, key: ConnectionKey) -> bool {
     }
 }
 
-/// Nothing acknowledged is unknown, nothing dead or taken back is left.
+/// The owners hold exactly what the live clients publish.
 fn the_owners_hold_what_living_clients_publish(world: &World) -> Result<(), String> {
     for service in 0..world.services.len() {
         let published: BTreeSet<(String, String)> = world
@@ -296,7 +303,7 @@ fn the_owners_hold_what_living_clients_publish(world: &World) -> Result<(), Stri
     Ok(())
 }
 
-/// Every subscriber holds what it would be pushed anew.
+/// Every subscriber holds the latest list.
 fn every_subscriber_holds_the_newest(world: &World) -> Result<(), String> {
     let living = world.clients.iter().filter(|client| client.lives);
     for one in living.flat_map(|client| &client.subscribers) {

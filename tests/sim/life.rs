@@ -1,4 +1,5 @@
-//! What clients and sockets go through: a busy while full of accidents, then calm, in which everything must come right.
+//! The workload of a world: a busy phase with client and socket faults, then a calm phase in which
+//! the state must converge.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -15,20 +16,20 @@ use crate::world::{Size, World};
 pub(crate) const TICK: Duration = Duration::from_millis(10);
 const BUSY_TICKS: u32 = 1500;
 const SETTLING_TICKS: u32 = 200;
-/// Longer than the longest pause between two tries of a push, and what may come before it.
+/// Longer than the longest delay between two attempts of a push, plus what may precede it.
 const CALM: Duration = Duration::from_secs(75);
-/// Zones have names for ever.
+/// The name of a zone.
 pub(crate) type Zone = &'static str;
 
 const ZONES: [Zone; 2] = ["zone-a", "zone-b"];
 const SCOPES: [Scope; 3] = [Scope::Zone, Scope::DataCenter, Scope::Global];
 
-/// A whole run; gives the digest of its effects, or the first rule that was broken.
+/// Runs one seed. Returns the digest of its effects, or the first violated invariant.
 pub(crate) fn run(seed: u64, size: Size, planted: Option<Planted>) -> Result<u64, String> {
     run_with(seed, size, planted, Seed(seed))
 }
 
-/// The same with tables of another seed, which must make no difference.
+/// Like `run`, with this hash seed, which must not affect the result.
 pub(crate) fn run_with(
     seed: u64,
     size: Size,
@@ -38,7 +39,7 @@ pub(crate) fn run_with(
     live(populated(seed, size, planted, tables))
 }
 
-/// The same among clients that take back what others publish.
+/// Like `run`, with clients that try to unregister the publishers of others.
 pub(crate) fn run_among_thieves(
     seed: u64,
     size: Size,
@@ -54,7 +55,7 @@ fn live(mut world: World) -> Result<u64, String> {
         world.act();
         step(&mut world, TICK)?;
     }
-    // The last changes meet the same accidents as all before them.
+    // Faults go on for a while, so that they also hit the last changes.
     for _ in 0..SETTLING_TICKS {
         world.reconnect();
         step(&mut world, TICK)?;
@@ -71,7 +72,7 @@ fn live(mut world: World) -> Result<u64, String> {
     world.broken.map_or(Ok(world.trace), Err)
 }
 
-/// A node that stops while clients publish and watch: none of them may notice.
+/// Drains a node that has publishers and subscribers, and checks that no list changes.
 pub(crate) fn run_drain(seed: u64, size: Size, planted: Option<Planted>) -> Result<u64, String> {
     let mut world = populated(seed, size, planted, Seed(seed));
     world.calm = true;
@@ -110,7 +111,7 @@ fn populated(seed: u64, size: Size, planted: Option<Planted>, tables: Seed) -> W
 }
 
 impl World {
-    /// The versions that the owners gave last.
+    /// The latest version of each service at its owner.
     pub(crate) fn versions(&self) -> Vec<Option<i64>> {
         let versions = self.services.iter().map(|id| {
             let owner = self.owner_of(id);
@@ -133,7 +134,7 @@ impl World {
         }
     }
 
-    /// A client that does nothing yet.
+    /// Adds a client without registrations.
     pub(crate) fn join(&mut self, one_at_a_time: bool) -> usize {
         let client = self.clients.len();
         let port = 10_000 + u16::try_from(client).expect("few clients");
@@ -198,7 +199,7 @@ impl World {
         format!("{kind}{}@{service}.c{client}", self.registered)
     }
 
-    /// Those who want to be connected and may be.
+    /// Connects every live client whose reconnect delay is over.
     pub(crate) fn reconnect(&mut self) {
         for client in 0..self.clients.len() {
             let one = &self.clients[client];
@@ -254,7 +255,7 @@ impl World {
         }
     }
 
-    /// What a client does that has no accident, but may end.
+    /// Takes one action of a client that has no network faults but may exit.
     pub(crate) fn work_as(&mut self, client: usize) {
         match self.random.below(63) {
             work @ 0..60 => self.work_on(client, work),
@@ -319,8 +320,8 @@ impl World {
         }
     }
 
-    /// The process ends, just after it began to publish one thing more; the kernel says so, or the machine went with it.
-    /// Another one starts.
+    /// Ends the client's process right after it sent one more registration, and starts a new
+    /// client. The server sees either a close or, if the host died, silence.
     fn kill(&mut self, client: usize) {
         self.add_publisher(client);
         self.send_requests();

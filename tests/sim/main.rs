@@ -1,5 +1,6 @@
-//! The real session and data machines in a made-up world: a seed decides what is lost, late, doubled or cut, and rules are checked
-//! at every tick. A failure prints its seed; the same seed fails the same way.
+//! Deterministic simulation of the real engine. A seed decides what is lost, delayed, duplicated or
+//! disconnected, and invariants are checked at every tick. A failure prints its seed, and the same
+//! seed fails the same way.
 
 mod client;
 mod consensus;
@@ -39,21 +40,22 @@ const SIZES: [Size; 6] = [
     size(2, 2),
     size(3, 2),
 ];
-/// Seeds that every size goes through.
+/// The seeds that run at every size.
 const SEEDS: [u64; 4] = [1, 2, 3, 4];
 
 const fn size(nodes: usize, cores: u16) -> Size {
     Size { nodes, cores }
 }
 
-/// A number that whoever runs this has set.
+/// Reads a number from an environment variable.
 fn asked_for(variable: &str) -> Option<u64> {
     let number = std::env::var(variable).ok()?;
     let number = number.parse();
     Some(number.unwrap_or_else(|_| panic!("{variable} is no number")))
 }
 
-/// Runs twice, the second time with other tables: the same seed must have the same effects, and no order of a table among them.
+/// Runs a seed twice with different hash seeds. The effects must be identical, so none depends on
+/// the order of a hash table.
 fn holds(seed: u64, size: Size) {
     let first = life::run(seed, size, None);
     let trace = first.unwrap_or_else(|what| panic!("{size:?} {what}"));
@@ -138,7 +140,7 @@ fn crash_holds(seed: u64, size: Size) {
     }
 }
 
-/// Lives of one core and of two, with sound disks and with some that fail for a while.
+/// Scenarios with one core and with two, with healthy disks and with disks that fail for a while.
 fn settings(durability: Durability) -> impl Iterator<Item = Setting> {
     let settings = [(1, false), (2, false), (1, true), (2, true)];
     settings
@@ -202,7 +204,8 @@ fn a_fresh_seed() {
     }
 }
 
-/// One more seed, or many: `ROLLCALL_SIM_SEEDS=1000 cargo test --workspace --test sim many_seeds`.
+/// Runs one more seed, or many: `ROLLCALL_SIM_SEEDS=1000 cargo test --workspace --test sim
+/// many_seeds`.
 #[test]
 fn many_seeds() {
     let count = asked_for("ROLLCALL_SIM_SEEDS").unwrap_or(1);
@@ -218,8 +221,8 @@ fn many_seeds() {
     }
 }
 
-/// Worlds of several nodes for as long as one wants: `ROLLCALL_SIM_MINUTES=60 cargo test --workspace --test sim soak -- --nocapture`. Without a time it is
-/// the world of `ROLLCALL_SIM_SEED` alone.
+/// Runs cluster worlds for a given time: `ROLLCALL_SIM_MINUTES=60 cargo test --workspace --test sim
+/// soak -- --nocapture`. Without a time it runs only the seed `ROLLCALL_SIM_SEED`.
 #[test]
 fn soak_of_several_nodes() {
     let minutes = asked_for("ROLLCALL_SIM_MINUTES").unwrap_or_default();
@@ -230,7 +233,7 @@ fn soak_of_several_nodes() {
     assert_eq!(faults, 0, "each is told above with its seed");
 }
 
-/// Failures that were: each by its seed, named for what was wrong.
+/// Regression tests: each runs seeds that once failed, and is named for the correct behavior.
 #[test]
 fn a_take_over_that_was_lost_leaves_no_ghost_of_the_one_before() {
     holds(211, size(2, 1));
@@ -319,14 +322,14 @@ fn an_owner_that_never_spoke_has_not_the_newest_list_after_another_kill() {
     nodes_hold(&[10_790]);
 }
 
-/// Each sixteenth world has a second data center.
+/// Every sixteenth world has a second data center.
 #[test]
 fn another_data_center_sees_what_is_seen_here_and_never_less() {
     let seeds: Vec<_> = (11..).step_by(16).take(8).collect();
     nodes_hold(&seeds);
 }
 
-/// Sixteen worlds of each hundred and twelve have clients that speak as programs in Rust do.
+/// Sixteen of every 112 worlds have clients that use the Rust client's state machine.
 #[test]
 fn what_the_library_for_rust_publishes_is_listed_wherever_it_connects() {
     let seeds: Vec<_> = (64..80).collect();
@@ -342,14 +345,14 @@ fn slots_change_hands_and_nobody_notices() {
     }
 }
 
-/// Worlds in which a rule was missed that few others need.
+/// Seeds that detect the omission of a rule that few worlds depend on.
 const FINDERS: [u64; 13] = [
     23, 48, 11, 97, 104, 149, 197, 295, 393, 566, 773, 1_027, 2_278,
 ];
 
-/// Asserts that worlds whose slots change hands come wrong without this rule.
+/// Asserts that some cluster world fails without this rule.
 fn is_needed(rule: Omitted) {
-    // Those that found one, then storms.
+    // Try the known seeds first, then the worlds with crash storms, then all.
     let first = asked_for("ROLLCALL_SIM_SEED").unwrap_or(1);
     let seeds = FINDERS.into_iter().chain((first..first + 1_000).step_by(4));
     let seeds = seeds.chain(first..first + 1_000);
@@ -359,7 +362,7 @@ fn is_needed(rule: Omitted) {
     assert!(found.is_some(), "nothing comes wrong without {rule:?}");
 }
 
-/// Asserts that a rule breaks when this bug is there.
+/// Asserts that this bug violates an invariant.
 fn is_found(bug: Planted) {
     let is_of_restart = matches!(
         bug,
@@ -376,7 +379,7 @@ fn is_found(bug: Planted) {
     } else {
         &SIZES[1..]
     };
-    // Some show themselves in one world of a hundred.
+    // Some bugs show in only one world of a hundred.
     let seeds = SEEDS.into_iter().chain(1_000..1_200);
     let mut runs = seeds.flat_map(|seed| sizes.iter().map(move |&size| (seed, size)));
     let found = runs.find_map(|(seed, size)| run(seed, size, Some(bug)).err());

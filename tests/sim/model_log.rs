@@ -1,7 +1,9 @@
-//! The order of commands as a simulated cluster has it: one log for all, of which each node is told as late as the world wants.
+//! A model of the Raft log for simulated clusters: one shared log that each node learns of as late
+//! as the world decides.
 //!
-//! It stands behind the seam where Raft stands in a real cluster, and does whatever the seam allows: proposals get lost, answers get lost
-//! while their commands stay, followers hear late or jump, leaders lose their leadership without a word.
+//! It implements `Consensus` and does everything that the trait allows: proposals are lost,
+//! responses are lost although their commands commit, followers lag or skip ahead by snapshot, and
+//! leaders are deposed without notice.
 
 use std::cell::{Ref, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -12,10 +14,10 @@ use rollcall_core::meta::cluster::{ClusterCommand, ClusterState, Outcome, next_g
 use rollcall_core::meta::consensus::{Consensus, Leadership, NotCommitted, Place, Proposal, Told};
 use rollcall_core::model::names::NodeId;
 
-/// What became of a proposal, and up to where its node must have been told before it hears of it.
+/// The result of a proposal, with the log index that its node must reach before it gets the result.
 type Answer = (Place, Proposal, Result<Outcome, NotCommitted>);
 
-/// The world's hands on the log.
+/// The world's handle to the log.
 #[derive(Clone, Default)]
 pub(crate) struct ModelLog(Rc<RefCell<Log>>);
 
@@ -24,18 +26,18 @@ struct Log {
     /// The commands after `compacted`.
     commands: Vec<ClusterCommand>,
     compacted: u64,
-    /// The state at `compacted`, and the one after all commands.
+    /// The state at `compacted`. `newest` is the state after all commands.
     base: ClusterState,
     newest: ClusterState,
     leader: Option<NodeId>,
     term: u64,
     under_way: VecDeque<(NodeId, Proposal, ClusterCommand)>,
-    /// Commands that were under way to the last leader: they may get a place yet.
+    /// Commands that were in flight to the previous leader. They may still commit.
     strays: VecDeque<ClusterCommand>,
     nodes: BTreeMap<NodeId, Follower>,
 }
 
-/// What one node was told, and what it may be told.
+/// How much of the log one node has received, and how much it may receive.
 #[derive(Default)]
 struct Follower {
     is_cut: bool,
@@ -45,11 +47,11 @@ struct Follower {
     answers: VecDeque<Answer>,
 }
 
-/// One node's side of the log.
+/// One node's handle to the log.
 pub(crate) struct ModelConsensus(NodeId, Rc<RefCell<Log>>);
 
 impl ModelLog {
-    /// A process of this node. It is told everything from the beginning, whatever a former one was told.
+    /// Starts a process of this node. It receives the log from the beginning.
     pub(crate) fn start(&self, node: NodeId) -> ModelConsensus {
         let mut log = self.0.borrow_mut();
         log.under_way.retain(|(by, ..)| *by != node);
@@ -57,7 +59,8 @@ impl ModelLog {
         ModelConsensus(node, Rc::clone(&self.0))
     }
 
-    /// This node leads from here on, and knows what was committed before; the former leader learns it when it is told more.
+    /// Makes this node the leader, with all committed commands. The previous leader finds out at
+    /// its next poll.
     pub(crate) fn lead(&self, node: NodeId) {
         let mut log = self.0.borrow_mut();
         log.lose_under_way();
@@ -67,46 +70,49 @@ impl ModelLog {
         log.node(node).known = newest;
     }
 
-    /// Nobody leads.
+    /// Leaves the cluster without a leader.
     pub(crate) fn depose(&self) {
         let mut log = self.0.borrow_mut();
         log.lose_under_way();
         log.leader = None;
     }
 
-    /// Whether this node reaches nobody and is reached by nobody.
+    /// Sets whether this node is partitioned from all others.
     pub(crate) fn cut(&self, node: NodeId, is_cut: bool) {
         self.0.borrow_mut().node(node).is_cut = is_cut;
     }
 
-    /// Gives the oldest proposal its place; whether there was one. A leader that is cut off commits nothing.
+    /// Commits the oldest proposal, and returns whether there was one. A partitioned leader commits
+    /// nothing.
     pub(crate) fn commit(&self) -> bool {
         self.commit_and(|place, proposal, outcome| (place, proposal, Ok(outcome)))
     }
 
-    /// As `commit`, but whoever proposed it never hears what became of it.
+    /// Like `commit`, but the proposer never learns the outcome.
     pub(crate) fn commit_unanswered(&self) -> bool {
         self.commit_and(|_, proposal, _| (Place(0), proposal, Err(NotCommitted::Unknown)))
     }
 
-    /// Gives a command its place of which its node was told that nothing is known; whether there was one.
+    /// Commits a command whose proposer was told that the outcome is unknown. Returns whether there
+    /// was one.
     pub(crate) fn commit_stray(&self) -> bool {
         let mut log = self.0.borrow_mut();
         let stray = log.strays.pop_front().filter(|_| log.leader.is_some());
         stray.is_some_and(|command| {
-            // Nobody hears of the outcome.
+            // No node receives the outcome.
             let _ = log.take(command);
             true
         })
     }
 
-    /// Gives what an operator wants its place: whoever wants something asks until somebody leads.
+    /// Commits an operator's command at once, since an operator retries until there is a leader.
     pub(crate) fn order(&self, command: ClusterCommand) {
         // No node waits for the outcome.
         let _ = self.0.borrow_mut().take(command);
     }
 
-    /// All is lost but what this node was told: it goes on from that, in another generation.
+    /// Discards everything except what this node has received, and continues from that in a new
+    /// generation.
     pub(crate) fn begin_anew(&self, node: NodeId) {
         let mut log = self.0.borrow_mut();
         log.lose_under_way();
@@ -139,12 +145,12 @@ impl ModelLog {
         };
         let outcome = log.take(command);
         let answer = answer(Place(log.last()), proposal, outcome);
-        // Bounded by the proposals under way: it was one of them.
+        // Bounded by the proposals in flight, of which this was one.
         log.node(by).answers.push_back(answer);
         true
     }
 
-    /// Lets this node hear of `places` more.
+    /// Lets this node receive `places` more entries.
     pub(crate) fn inform(&self, node: NodeId, places: u64) {
         let mut log = self.0.borrow_mut();
         let last = log.last();
@@ -154,7 +160,7 @@ impl ModelLog {
         }
     }
 
-    /// Forgets single commands: who was not told them jumps.
+    /// Compacts the log. A node that lacks the dropped commands gets a snapshot.
     pub(crate) fn compact(&self) {
         let mut log = self.0.borrow_mut();
         log.compacted = log.last();
@@ -195,7 +201,8 @@ impl Log {
         }
     }
 
-    /// Answers come as soon as their places were told, commands before a word of leadership: a leader has applied what came before its term.
+    /// The next event for a node. A result follows its log entry at once. Commands precede a
+    /// leadership change, so a leader has applied everything before its term.
     fn next_for(&mut self, node: NodeId, me: &mut Follower) -> Option<Told> {
         let is_ready = |(place, ..): &mut Answer| place.0 <= me.told;
         if let Some((_, proposal, answer)) = me.answers.pop_front_if(is_ready) {
@@ -221,7 +228,7 @@ impl Log {
 
 impl Follower {
     fn refuse(&mut self, proposal: Proposal, why: NotCommitted) {
-        // Bounded by what the machine proposes before it listens.
+        // Bounded by what a node proposes between two polls.
         self.answers.push_back((Place(0), proposal, Err(why)));
     }
 }

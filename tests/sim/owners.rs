@@ -1,9 +1,10 @@
-//! Up to seven nodes of up to three cores: the real machines of all roles, the seam of Raft with a model log behind it, and clients that know
-//! what they published.
+//! Simulates clusters of up to seven nodes with up to three cores each: the real state machines of
+//! all roles, a model log in place of Raft, and clients that know what they published.
 //!
-//! What a core says to another node arrives in order, late, or not at all, also in one direction alone; clocks are apart and are set anew; nodes
-//! crash, freeze, are declared gone though they live, and come back with their disks or without; operators change who takes part. Each rule of `rules.rs` is checked at every
-//! push; at the end everything must come right.
+//! Peer messages arrive in order, late or not at all, and a link may fail in one direction only.
+//! Clocks are skewed and get reset. Nodes crash, freeze, are declared dead while alive, and return
+//! with or without their disks. Operators change the membership. The invariants are checked at
+//! every push, and in the end the state must converge.
 
 mod clients;
 mod elsewhere;
@@ -30,18 +31,19 @@ pub(crate) use omissions::Omitted;
 
 const TICK: Duration = Duration::from_millis(10);
 const BUSY_TICKS: u32 = 2_000;
-/// Longer than the grace of what a dead session had, and than a push is retried.
+/// Longer than the grace period for the publishers of a dead session, and than the retries of a
+/// push.
 const CALM: Duration = Duration::from_secs(60);
 const NODES_MAX: u64 = 7;
-/// How long a run is for those in it.
+/// The simulated duration of a run.
 pub(crate) const LASTS: Duration = TICK.saturating_mul(BUSY_TICKS).saturating_add(CALM);
 
-/// A whole run; gives the digest of what was pushed, or the first rule that was broken.
+/// Runs one seed. Returns the digest of what was pushed, or the first violated invariant.
 pub(crate) fn run(seed: u64, omitted: Option<Omitted>) -> Result<u64, String> {
     run_with(seed, omitted, Seed(seed))
 }
 
-/// The same with tables of another seed, which must make no difference.
+/// Like `run`, with this hash seed, which must not affect the result.
 pub(crate) fn run_with(seed: u64, omitted: Option<Omitted>, tables: Seed) -> Result<u64, String> {
     let nodes = 1 + seed % NODES_MAX;
     let mut world = World::new(seed, nodes as usize, omitted, tables);

@@ -1,6 +1,7 @@
-//! Bugs that somebody could write one day, made in the world by tampering with what the machines say to each other.
+//! Plausible bugs that the world plants by tampering with messages. Those between a session and an
+//! owner are planted by the shard's observer.
 //!
-//! Each is switched on alone, and the invariants must find it: this is the test of the simulator itself.
+//! One bug is enabled at a time, and an invariant must catch it. This tests the simulator itself.
 
 use rollcall_core::data::journal::{self, Operation};
 use rollcall_core::session::Event;
@@ -9,48 +10,49 @@ use rollcall_core::session::lane::{Lane, ToHome};
 use crate::disk::Done;
 use crate::world::{ConnectionKey, World};
 
-/// One bug.
+/// A planted bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Planted {
-    /// The end of an old connection takes what its client holds on the next.
+    /// Closing an old connection removes what its client registered on the next one.
     LateCloseRemovesNewHolder,
-    /// What is said of a connection counts for the next one in its slot.
+    /// An event of a closed connection is applied to the next connection in its slot.
     ReusedSlot,
-    /// A snapshot that comes late replaces what is newer.
+    /// A late snapshot replaces newer content.
     SnapshotAnsweredLate,
-    /// Any acknowledgement counts for the newest push.
+    /// Every acknowledgement is applied to the latest push.
     OldAcknowledgementCounts,
-    /// The end of a connection overtakes its registrations.
+    /// The close of a connection overtakes its registrations.
     LaneReordersCloseAndRegister,
-    /// The end of a connection removes although the node drains.
+    /// Closing a connection removes its publishers although the node is draining.
     DrainRemoves,
-    /// A reconnect with an equal version is not noted.
+    /// A registration of the same version on a new connection is ignored.
     EqualVersionIgnored,
-    /// A notice that does not fit is applied all the same.
+    /// A notice is applied although the one before it was lost.
     LostNoticeUnnoticed,
-    /// An older registration revives what was removed.
+    /// An older registration revives a removed publisher.
     TombstoneMissing,
-    /// A removal forbids all that comes later, whatever the clocks say, and nobody is told.
+    /// A tombstone blocks all later registrations, whatever their timestamps, and the client is not
+    /// told.
     TombstoneForbidsTooMuch,
-    /// The end of a connection takes what another of its session claims.
+    /// Closing a connection removes a publisher that another connection of the session also claims.
     SuccessorForgotten,
-    /// An old registration that comes twice is applied twice.
+    /// A duplicate of an old registration is applied again.
     DuplicateAppliedTwice,
-    /// A change does not reach the view of a session.
+    /// A notice lacks one of its changes.
     PushWithoutOnePublisher,
-    /// A registration is confirmed that the owner never had.
+    /// A registration is confirmed although the owner never got it.
     AnsweredWithoutOwner,
-    /// A push goes to another connection.
+    /// A push goes to the wrong connection.
     PushToAnother,
-    /// A change that reached the owner is told to nobody.
+    /// The owner sends no notice of a change.
     NoticeNeverSent,
-    /// A write of the journal counts before the kernel has it.
+    /// A journal write is reported as done before the kernel has it.
     WriteAnsweredEarly,
-    /// A start does not know which versions were given.
+    /// Recovery ignores the version limit.
     CeilingForgotten,
-    /// Publishers known from before a restart do not await their client.
+    /// Recovered publishers get no grace period.
     GraceForgotten,
-    /// Whoever knows what a client calls its registration can take it back.
+    /// Any client that knows a registration id can unregister it.
     AnybodyTakesBack,
 }
 
@@ -70,7 +72,8 @@ impl World {
         }
     }
 
-    /// The write counts at once, and is done when the next one comes; until then there is but the file.
+    /// Reports a write as done at once, but only creates the file. The data is written with the
+    /// next write.
     pub(crate) fn answer_early(&mut self, core: usize, number: usize, operation: Operation) {
         let now = self.now.monotonic;
         let mut file_only = operation.clone();

@@ -1,6 +1,8 @@
-//! Stories with their full trace: a script says what happens, the file says what the machines did about it.
+//! Scripted scenarios with recorded traces. Each file holds the commands and what the clients
+//! received.
 //!
-//! Lines with `#` are prose, lines with `>` are commands, all others are the trace. `ROLLCALL_REWRITE=1` writes the trace anew.
+//! Lines that start with `#` are comments, lines that start with `>` are commands, and all others
+//! are the trace. `ROLLCALL_REWRITE=1` records the trace again.
 
 use std::fmt::Write;
 use std::net::SocketAddr;
@@ -18,7 +20,7 @@ use crate::world::{Size, World};
 
 const TICK: Duration = Duration::from_millis(10);
 
-/// Runs the story in this file and compares its trace.
+/// Runs the script in this file and compares the trace with the recorded one.
 pub(crate) fn tells(path: &Path) {
     let written = std::fs::read_to_string(path).expect("a script");
     let mut story = Story::new();
@@ -192,7 +194,7 @@ fn client(name: &str) -> usize {
     number.expect("a client is named c and its number")
 }
 
-/// `p1@2.c0` is of service 2.
+/// `p1@2.c0` belongs to service 2.
 pub(crate) fn service(register_id: &str) -> usize {
     let (_, rest) = register_id.split_once('@').expect("name@service.client");
     let (service, _) = rest.split_once('.').expect("name@service.client");

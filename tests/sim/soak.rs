@@ -1,4 +1,5 @@
-//! Worlds of several nodes, seed after seed on all CPUs: how many an hour, how much faster than the clock, and which of them show a fault.
+//! The soak test: runs cluster worlds with consecutive seeds on all CPUs, and reports the rate and
+//! every failing seed.
 
 use std::num::NonZero;
 use std::panic;
@@ -8,10 +9,11 @@ use std::time::{Duration, Instant};
 
 use crate::owners;
 
-/// After so many seeds it is told how far it is.
+/// The number of seeds between two progress reports.
 const TOLD_EVERY: u64 = 1_000;
 
-/// Goes on from this seed until the time is over, with one world at least; gives how many showed a fault.
+/// Runs seeds from `first` until the time is over, and at least one. Returns the number of
+/// failures.
 pub(crate) fn run(first: u64, time: Duration) -> u64 {
     let (began, next, faults) = (Instant::now(), AtomicU64::new(first), AtomicU64::new(0));
     let tell = || {

@@ -1,4 +1,5 @@
-//! Sockets from both ends: requests and acknowledgements on their way in, answers and pushes on their way out.
+//! Simulated client sockets: requests and acknowledgements to the server, responses and pushes to
+//! the client.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -15,25 +16,25 @@ use crate::invariants;
 use crate::thieves::is_of_thief;
 use crate::world::{ConnectionKey, World};
 
-/// A socket, from both ends.
+/// Both ends of a client connection.
 pub(crate) struct Connection {
     pub(crate) client: usize,
-    /// How many connections were made before it, and itself.
+    /// The number of the connection, counted from 1 over the whole world.
     pub(crate) number: u64,
-    /// The client still reads and writes here.
+    /// Whether the client still uses the connection.
     pub(crate) is_used: bool,
-    /// By whose doing the server's end is over, and since when.
+    /// Why and when the server's end closed.
     pub(crate) ended: Option<(EndedBy, Instant)>,
     pub(crate) closes_at: Option<(Instant, EndedBy)>,
     to_server: VecDeque<(Instant, session::Event)>,
     to_client: VecDeque<(Instant, ToClient)>,
     pub(crate) is_parked: bool,
     full_until: Option<Instant>,
-    /// What was pushed last to each subscriber.
+    /// The last version pushed to each subscriber.
     pub(crate) pushed: BTreeMap<String, i64>,
-    /// The registration ids that the server was told here.
+    /// The registration ids sent on this connection.
     pub(crate) asked: Vec<String>,
-    /// The pushes that were sent here, in their order.
+    /// The request ids of the pushes on this connection, in order.
     pub(crate) sent: Vec<u32>,
 }
 
@@ -42,7 +43,7 @@ enum ToClient {
     Push(Push),
 }
 
-/// A push as its client reads it.
+/// A decoded push.
 #[derive(Clone, Debug)]
 pub(crate) struct Push {
     pub(crate) request_id: u32,
@@ -72,7 +73,7 @@ impl Connection {
         }
     }
 
-    /// The server is gone, and all that was on its way with it.
+    /// The server crashed, and everything in flight is lost.
     pub(crate) fn on_crash(&mut self, now: Instant, ended_by: EndedBy) {
         self.is_used = false;
         self.to_server.clear();
@@ -126,7 +127,8 @@ impl World {
         }
     }
 
-    /// What arrived at a core's sockets; a request that finds no credit waits, and everything behind it.
+    /// Gives a core what has arrived on its sockets. A request without credit blocks its
+    /// connection.
     pub(crate) fn receive_sockets(&mut self, core: usize) {
         let (node, core_id) = (self.node_of(core), self.cores[core].member.core);
         let keys: Vec<ConnectionKey> = self
@@ -143,7 +145,8 @@ impl World {
         }
     }
 
-    /// Completions that come after the end: the machine must tell them from those of the next connection in the slot.
+    /// Schedules a second close event. The session must not apply late events to the next
+    /// connection in the slot.
     pub(crate) fn repeat_close(&mut self, key: ConnectionKey, ended_by: EndedBy) {
         let at = self.delay(600);
         let connect_id = key.connect_id;
@@ -206,7 +209,7 @@ impl World {
         if let Answer::Refused(refused) = &answer
             && matches!(refused.refusal, Refusal::Superseded { .. })
         {
-            // Its client asks again.
+            // The client sends the request again.
             return;
         }
         let Answer::Registered {
@@ -321,7 +324,7 @@ impl World {
         }
     }
 
-    /// Whatever is on its way to clients arrives.
+    /// Delivers everything that is in flight to clients.
     pub(crate) fn deliver_all(&mut self) {
         let now = self.now.monotonic;
         let connections = self.connections.values_mut();
@@ -362,7 +365,7 @@ impl World {
         });
     }
 
-    /// A client handles a push, or fails and says so, or fails and says nothing.
+    /// The client accepts a push, rejects it, or drops it without a response.
     fn take_push(&mut self, key: ConnectionKey, client: usize, push: Push) {
         let fate = if self.calm {
             999

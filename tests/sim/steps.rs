@@ -1,5 +1,5 @@
-//! A node that goes down at each single step of its disks: a short life, the same every time, with all in it that a journal does, cut off
-//! at every operation in turn.
+//! Exhaustive crash testing. A short, fixed scenario exercises everything that a journal does, and
+//! the node crashes at each of its disk operations in turn.
 
 use std::time::Duration;
 
@@ -17,25 +17,25 @@ use crate::life::{TICK, Zone, step};
 use crate::world::{Size, World};
 
 const SEED: u64 = 1;
-/// A disk that fails does so for this long, and is tried again a little later.
+/// How long the disks fail. The journal retries a little later.
 const FAILING: Duration = Duration::from_millis(300);
-/// A sync may wait for the operation under way, and takes its time.
+/// How late a sync may be: it waits for the operation in flight and takes time itself.
 const SYNC_LATE: Duration = Duration::from_millis(200);
-/// Clients come back so soon.
+/// The longest time that clients take to reconnect.
 const AWAY_MAX: Duration = Duration::from_millis(1_500);
-/// No cut at a start is later: what a start has to do on its disks is done by then.
+/// Startup has finished its disk operations after this time, so no crash during startup is later.
 const START: Duration = Duration::from_millis(200);
 
-/// What the life that is cut off is like.
+/// The parameters of the scenario.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Setting {
     pub(crate) durability: Durability,
     pub(crate) cores: u16,
-    /// In the midst of it all disks fail for a while.
+    /// Whether all disks fail for a while in the middle of the scenario.
     pub(crate) disks_fail: bool,
 }
 
-/// How far all disks are, and where the node goes down.
+/// Counts the operations of all disks and triggers the planned crash.
 #[derive(Default)]
 pub(crate) struct Steps {
     count: usize,
@@ -43,33 +43,33 @@ pub(crate) struct Steps {
     pub(crate) is_down: bool,
 }
 
-/// Where the node goes down.
+/// The point at which the node crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Cut {
-    /// At which operation.
+    /// The number of the disk operation.
     number: usize,
     moment: Moment,
 }
 
-/// When in the life of an operation.
+/// A stage of a disk operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Moment {
-    /// The disk has been given it. If nothing of it is done, that is also the moment before.
+    /// The operation was submitted. If none of it survives, this also stands for the moment before.
     HandedOver,
-    /// It should have ended.
+    /// The operation is due to complete.
     Due,
-    /// Its end was told, and what waited for that is done.
+    /// The engine has handled its completion, and what waited for it was sent.
     Told,
 }
 
-/// How the node goes down.
+/// The kind of a crash and what survives it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Crash {
     loss: Loss,
     leaves: Leaves,
 }
 
-/// What is there of all that is not certain: what is under way, and if the power is lost what is not synced.
+/// How much survives of the operations in flight and, after a power loss, of the unsynced writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Leaves {
     Nothing,
@@ -77,41 +77,42 @@ enum Leaves {
     Everything,
 }
 
-/// What happens in the life that is cut off.
+/// An action in the scenario.
 enum Act {
     Publish(usize, usize, Zone),
     Republish(usize, usize),
     Unpublish(usize, usize),
-    /// The client is gone for good.
+    /// The client exits for good.
     Die(usize),
-    /// All disks fail for so long.
+    /// All disks fail for this long.
     DisksFail(Duration),
-    /// The wall clock is so much later.
+    /// The wall clock jumps forward by this much.
     Later(Duration),
-    /// The node ends in order.
+    /// The node shuts down gracefully.
     Stop,
     Nothing,
 }
 
-/// A life, and those after it.
+/// One run of the scenario, with its crashes and restarts.
 struct Trial {
     setting: Setting,
     world: World,
-    /// What the owner had at the end of each tick of this life, but not what a disk failed before it had to have it.
+    /// The owner's versions after each tick since the last start, except those that a disk failure
+    /// kept from being synced in time.
     past: Vec<(Instant, Versions)>,
     is_stopping: bool,
-    /// What the last start found.
+    /// The versions that the last start recovered.
     recovered: Versions,
 }
 
 impl Steps {
-    /// The number of one operation more.
+    /// Numbers the next operation.
     pub(crate) fn next(&mut self) -> usize {
         self.count += 1;
         self.count
     }
 
-    /// An operation has come so far; true if the node is down from here on.
+    /// Notes that an operation has reached a stage. Returns whether the node is down.
     pub(crate) fn pass(&mut self, number: usize, moment: Moment) -> bool {
         self.is_down |= self.cut == Some(Cut { number, moment });
         self.is_down
@@ -128,13 +129,13 @@ impl Leaves {
     }
 }
 
-/// A process that is gone leaves what the kernel has.
+/// A killed process leaves what is in the page cache.
 const KILLED: Crash = crash(Loss::Process, Leaves::Nothing);
 const KILLED_AMID: Crash = crash(Loss::Process, Leaves::Half);
 const KILLED_LATE: Crash = crash(Loss::Process, Leaves::Everything);
-/// Only what is synced is there.
+/// Only synced data survives.
 const CUT: Crash = crash(Loss::Power, Leaves::Nothing);
-/// What was written first is not there, and the first half of what was written then.
+/// The first unsynced write is lost, and the first half of the next survives.
 const TORN: Crash = crash(Loss::Power, Leaves::Half);
 const CUT_LATE: Crash = crash(Loss::Power, Leaves::Everything);
 
@@ -158,7 +159,7 @@ const fn crash(loss: Loss, leaves: Leaves) -> Crash {
     Crash { loss, leaves }
 }
 
-/// Goes down at every operation of the life, in every way.
+/// Crashes at every disk operation of the scenario, in every way.
 pub(crate) fn at_every_operation(setting: Setting) {
     let mut on_medium = Versions::new();
     for number in 1..=operations(setting) {
@@ -178,7 +179,8 @@ pub(crate) fn at_every_operation(setting: Setting) {
     }
 }
 
-/// Goes down at every operation of the life, and again at every one of the start after that.
+/// Crashes at every disk operation of the scenario, and again at every operation of the following
+/// startup.
 pub(crate) fn at_every_operation_of_a_start(setting: Setting) {
     let moment = Moment::Due;
     for number in 1..=operations(setting) {
@@ -194,7 +196,8 @@ pub(crate) fn at_every_operation_of_a_start(setting: Setting) {
     }
 }
 
-/// Loses its power at every operation of the life, and stops in order before anybody is back.
+/// Cuts the power at every disk operation of the scenario, then shuts down gracefully before any
+/// client has reconnected.
 pub(crate) fn at_every_operation_and_stopped_early(setting: Setting) {
     let moment = Moment::Due;
     for number in 1..=operations(setting) {
@@ -206,7 +209,7 @@ pub(crate) fn at_every_operation_and_stopped_early(setting: Setting) {
     }
 }
 
-/// How many there are if nothing goes wrong.
+/// The number of disk operations in a run without crashes.
 fn operations(setting: Setting) -> usize {
     let mut trial = Trial::new(setting);
     trial.holds(&[]);
@@ -235,13 +238,14 @@ impl Trial {
         }
     }
 
-    /// Whether it has gone down each time it was said.
+    /// Runs the trial and panics on a violation. Returns whether every planned crash happened.
     fn holds(&mut self, crashes: &[(Cut, Crash)]) -> bool {
         let ran = self.run(crashes);
         ran.unwrap_or_else(|what| panic!("{:?} {crashes:?}: {what}", self.setting))
     }
 
-    /// Lives, goes down where it is said, and again, counted from there, and comes right.
+    /// Runs the scenario with these crashes, each counted from the previous restart, and checks
+    /// that the state converges.
     fn run(&mut self, crashes: &[(Cut, Crash)]) -> Result<bool, String> {
         self.live(crashes.first().map(|(cut, _)| *cut))?;
         let mut crashes = crashes.iter().peekable();
@@ -253,7 +257,8 @@ impl Trial {
         Ok(crashes.next().is_none())
     }
 
-    /// Lives, goes down, stops in order as soon as it is back, and comes right.
+    /// Runs the scenario, crashes, shuts down gracefully right after the restart, and checks that
+    /// the state converges.
     fn run_with_stop(&mut self, cut: Cut, crash: Crash) -> Result<(), String> {
         self.live(Some(cut))?;
         self.come_back(crash, None)?;
@@ -265,7 +270,7 @@ impl Trial {
         self.come_right()
     }
 
-    /// The life that is cut off.
+    /// Runs the scenario up to the crash.
     fn live(&mut self, cut: Option<Cut>) -> Result<(), String> {
         let world = &mut self.world;
         world.steps.cut = cut;
@@ -284,7 +289,7 @@ impl Trial {
         while self.is_stopping && !self.is_over() {
             self.pass(1)?;
         }
-        // The last operations end, and what they lead to.
+        // Let the last operations complete, and those that they trigger.
         self.pass(2)
     }
 
@@ -357,7 +362,7 @@ impl Trial {
         }
     }
 
-    /// Goes down, with everybody having read what was sent to them, and is started again.
+    /// Delivers everything that was sent to clients, crashes, and restarts.
     fn come_back(&mut self, crash: Crash, cut: Option<Cut>) -> Result<(), String> {
         let world = &mut self.world;
         world.deliver_all();
@@ -386,7 +391,7 @@ impl Trial {
         }
     }
 
-    /// What was there an interval before the power went is there.
+    /// Checks that everything older than one sync interval survived a power loss.
     fn check_interval(&mut self, loss: Loss) -> Result<(), String> {
         let world = &mut self.world;
         if (loss, world.durability) != (Loss::Power, INTERVAL) {
@@ -404,7 +409,7 @@ impl Trial {
         }
     }
 
-    /// Everybody comes back, and what changes then is seen; and all of it is on the medium a little later.
+    /// Lets all clients reconnect, then checks that further changes are pushed and become durable.
     fn come_right(&mut self) -> Result<(), String> {
         let world = &mut self.world;
         world.steps.cut = None;
@@ -437,7 +442,7 @@ impl Trial {
         self.goes_on_with_everything()
     }
 
-    /// The power may go: all is there.
+    /// Checks that a power loss at rest loses nothing.
     fn goes_on_with_everything(&mut self) -> Result<(), String> {
         let world = &mut self.world;
         let before = world.published();
@@ -451,12 +456,12 @@ impl Trial {
     }
 }
 
-/// Whether disks that are sound must have by now what was there then.
+/// Whether a healthy disk must have synced by `now` what was written at `then`.
 fn is_on_medium(then: Instant, now: Instant) -> bool {
     now.since(then) > SYNC_EVERY + SYNC_LATE
 }
 
-/// What happens, and for how many ticks afterwards nothing else does.
+/// The actions of the scenario, each with the number of ticks to run after it.
 fn script(disks_fail: bool) -> Vec<(Act, usize)> {
     let mut script = vec![
         (Act::Publish(0, 0, "zone-a"), 0),
@@ -465,14 +470,14 @@ fn script(disks_fail: bool) -> Vec<(Act, usize)> {
         (Act::Publish(2, 0, "zone-b"), 20),
         (Act::Republish(0, 0), 3),
         (Act::Publish(1, 2, "zone-a"), 3),
-        // The interval between two syncs.
+        // Wait for one sync interval.
         (Act::Unpublish(0, 1), 110),
         (Act::Publish(1, 0, "zone-b"), 3),
         (Act::Later(Duration::from_secs(40)), 0),
         (Act::Republish(1, 0), 8),
         (Act::Die(2), 3),
     ];
-    // Twice what is live, and more: a snapshot.
+    // Write more than twice the live data, which triggers a snapshot.
     for round in 0..14 {
         script.push((Act::Republish(round % 2, 0), 3));
     }
@@ -483,7 +488,7 @@ fn script(disks_fail: bool) -> Vec<(Act, usize)> {
             (Act::Publish(0, 2, "zone-a"), 10),
             (Act::Unpublish(1, 2), 20),
         ]);
-        // While a snapshot is tried again, and once more behind it.
+        // Keep writing while the snapshot is retried, and after it.
         for round in 0..16 {
             script.push((Act::Republish(round % 2, 0), 7));
         }

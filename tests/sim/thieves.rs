@@ -1,4 +1,5 @@
-//! Clients that know what others call their registrations, and take them back. They come by another key, so nothing may come of it.
+//! Clients that know the registration ids of others and try to unregister them. They use another
+//! access key, so the attempts must have no effect.
 
 use std::time::Duration;
 
@@ -11,20 +12,20 @@ use crate::client::declared;
 use crate::planted::Planted;
 use crate::world::World;
 
-/// No client is at this version of anything by itself.
+/// A version that no client reaches on its own.
 const STOLEN: i64 = 1_000_000;
-/// All clients come by one key, and now and then by that of thieves.
+/// The key of all regular requests. Attempts on the registrations of others use `THIEVES`.
 const HONEST: Owner = Owner(1);
 const THIEVES: Owner = Owner(2);
-/// The digits before what a client calls its registration, in what nodes call it.
+/// The length of the owner prefix that nodes put before a client's registration id.
 const OWNER_DIGITS: usize = 32;
 
-/// Whether a thief hears this: nobody cares what it is told.
+/// Whether a response with this version is for a thief. Such responses are ignored.
 pub(crate) fn is_of_thief(version: i64) -> bool {
     version >= STOLEN
 }
 
-/// What its client calls a registration.
+/// The registration id as the client knows it, without the owner prefix.
 pub(crate) fn called(register_id: &RegisterId) -> String {
     let text = register_id.to_string();
     let is_owned = |digits: &str| digits.bytes().all(|digit| digit.is_ascii_hexdigit());
@@ -35,12 +36,13 @@ pub(crate) fn called(register_id: &RegisterId) -> String {
 }
 
 impl World {
-    /// Whose the registrations of clients are.
+    /// The owner of regular registrations. `None` if the planted bug disables ownership.
     pub(crate) fn owner_of_clients(&self) -> Option<Owner> {
         (!self.is_planted(Planted::AnybodyTakesBack)).then_some(HONEST)
     }
 
-    /// Now and then one client takes back what another publishes, in a version above all that will come.
+    /// Now and then makes one client unregister the publisher of another, with a version above all
+    /// later ones.
     pub(crate) fn steal(&mut self) {
         if !self.has_thieves || !self.random.chance(50) {
             return;

@@ -1,4 +1,5 @@
-//! Nodes, lanes, a network, sockets and clients, all of it made up from a seed; only the machines are real.
+//! A world of one standalone node, or of several nodes with a fixed slot table. Only the engines
+//! are real; channels, links, sockets, disks and clients are simulated from a seed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -30,14 +31,14 @@ use crate::random::Random;
 use crate::sockets::Connection;
 use crate::steps::{Moment, Steps};
 
-/// A connection in the whole world: its id is unique on its node only.
+/// Identifies a connection in the world. A `ConnectId` is unique only on its node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ConnectionKey {
     pub(crate) node: usize,
     pub(crate) connect_id: ConnectId,
 }
 
-/// How large the world is.
+/// The number of nodes and of cores per node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Size {
     pub(crate) nodes: usize,
@@ -50,7 +51,7 @@ pub(crate) struct World {
     pub(crate) tables: Seed,
     pub(crate) random: Random,
     pub(crate) now: Now,
-    /// How often the processes and the machines went down.
+    /// The number of process restarts. `boot` counts the power losses.
     pub(crate) life: u64,
     pub(crate) boot: u64,
     pub(crate) durability: Durability,
@@ -60,33 +61,34 @@ pub(crate) struct World {
     pub(crate) connections: BTreeMap<ConnectionKey, Connection>,
     pub(crate) truth: Truth,
     pub(crate) planted: Option<Planted>,
-    /// Nothing is lost, refused or cut any more.
+    /// Whether fault injection has stopped.
     pub(crate) calm: bool,
-    /// Some take back what others publish.
+    /// Whether clients try to unregister the publishers of others.
     pub(crate) has_thieves: bool,
     /// The links between nodes, by sending core and receiving node.
     pub(crate) links: BTreeMap<(usize, usize), PeerLink>,
     /// The slot table, which never changes. A single node runs standalone, without one.
     table: Option<Arc<slots::Table>>,
-    /// What gives the stamps of each node: never back.
+    /// The monotonic clock of each node for connection stamps.
     stamp_clocks: [u64; 3],
-    /// Connections that were ever made.
+    /// The number of connections so far.
     pub(crate) connected: u64,
-    /// Registrations that were ever made: each has an id of its own.
+    /// The number of registrations so far, which makes their ids unique.
     pub(crate) registered: u64,
     pub(crate) steps: Steps,
-    /// Registrations that were lost with the power, and may be missing until their client is back.
+    /// Registrations lost in a power loss. They may be missing until their client reconnects.
     pub(crate) lost: BTreeSet<String>,
-    /// Since a gap only the clock is above what was shown.
+    /// Whether a journal had a gap, after which only the clock keeps new versions above those
+    /// already pushed.
     pub(crate) clock_counts: bool,
-    /// What clients are told, in words, if somebody wants to read it.
+    /// A readable log of what clients receive, if a script is running.
     pub(crate) story: Option<Vec<String>>,
-    /// Nobody asks for the digest.
+    /// Whether to skip computing the digest.
     pub(crate) is_untraced: bool,
     traced: Option<String>,
     /// A digest of all effects so far.
     pub(crate) trace: u64,
-    /// The first rule that was broken.
+    /// The first violated invariant.
     pub(crate) broken: Option<String>,
 }
 
@@ -171,7 +173,7 @@ impl World {
         engine
     }
 
-    /// A world of nodes that journal what they hold.
+    /// Creates a world whose nodes have journals.
     pub(crate) fn with_disks(
         seed: u64,
         size: Size,
@@ -189,7 +191,7 @@ impl World {
         world
     }
 
-    /// One whose nodes are yet to be started on empty disks.
+    /// Creates a world with empty disks whose nodes are not started yet.
     pub(crate) fn without_start(seed: u64, size: Size, tables: Seed) -> Self {
         let mut world = Self::new(seed, size, None, tables);
         for core in &mut world.cores {
@@ -198,7 +200,7 @@ impl World {
         world
     }
 
-    /// Whether owners are never asked across a network, so that nothing can be lost.
+    /// Whether the world has a single node, so that no message to an owner can be lost.
     pub(crate) fn is_lossless(&self) -> bool {
         self.size.nodes == 1
     }
@@ -210,7 +212,7 @@ impl World {
             .get_or_insert_with(|| format!("seed={seed} at {at} ms: {what}"));
     }
 
-    /// A little later.
+    /// Advances time and runs one turn of every core.
     pub(crate) fn tick(&mut self, step: Duration) {
         self.now.monotonic = self.now.monotonic + step;
         self.now.wall_ms += u64::try_from(step.as_millis()).expect("a short step");
@@ -222,7 +224,7 @@ impl World {
         invariants::check(self);
     }
 
-    /// A connection of this client to a core.
+    /// Connects a client to a core.
     pub(crate) fn connect(&mut self, client: usize, node: usize, core: u16) -> ConnectionKey {
         let stamp = self.stamp(node);
         self.connected += 1;
@@ -247,7 +249,8 @@ impl World {
         key
     }
 
-    /// When a connection was accepted, by the clock of this node: now and then another connection that came later was accepted before it.
+    /// The accept stamp of a new connection, on this node's clock. Now and then it is earlier than
+    /// that of an older connection.
     fn stamp(&mut self, node: usize) -> u64 {
         let skew_ms = [10_000, 15_000, 5_000][node];
         let early_ms = if !self.calm && self.random.chance(200) {
@@ -260,7 +263,7 @@ impl World {
         (*clock - early_ms) << 16 | self.connected
     }
 
-    /// The client leaves its connection; the server hears of it later, or finds out by itself.
+    /// The client abandons its connection. The server notices after the given time.
     pub(crate) fn leave(&mut self, client: usize, after: Duration, ended_by: EndedBy) {
         let Some(key) = self.clients[client].connection.take() else {
             return;
@@ -272,7 +275,7 @@ impl World {
         }
     }
 
-    /// The server ends a connection.
+    /// Closes the server's end of a connection.
     pub(crate) fn end(&mut self, key: ConnectionKey, ended_by: EndedBy) {
         let at = self.now.monotonic;
         let Some(connection) = self.connections.get_mut(&key) else {
@@ -316,7 +319,7 @@ impl World {
         self.core_index(node_index(member.node), member.core.0)
     }
 
-    /// The core whose shard has a service.
+    /// The core that owns a service.
     pub(crate) fn owner_of(&self, id: &DataInfoId) -> usize {
         let (node, slot) = match &self.table {
             Some(table) => {
@@ -468,7 +471,7 @@ impl World {
         due
     }
 
-    /// What is shown from here on may not be written.
+    /// Records the time if the journal is degraded, since pushes may then get ahead of the disk.
     pub(crate) fn notice_trouble(&mut self, core: usize) {
         if self.cores[core].data().journal().trouble().is_some() {
             self.cores[core].troubled_at = Some(self.now.monotonic);
@@ -499,7 +502,7 @@ impl World {
         }
     }
 
-    /// Fills free slots; a lane whose slot is taken is congested while something waits for it.
+    /// Moves each outbox into its channel if that is empty. Otherwise the channel is congested.
     fn move_lanes(&mut self, core: usize) {
         let node = self.node_of(core);
         for to in 0..self.size.cores {
@@ -527,7 +530,7 @@ impl World {
         core / usize::from(self.size.cores)
     }
 
-    /// Says what happened, for the reader of a story.
+    /// Adds a line to the trace of a script.
     pub(crate) fn narrate(&mut self, what: &str) {
         let at = (self.now.monotonic.0 - 1_000_000_000) / 1_000_000;
         if let Some(story) = &mut self.story {
@@ -535,7 +538,8 @@ impl World {
         }
     }
 
-    /// Takes an effect into the digest. `ROLLCALL_SIM_TRACE=<text>` prints those that contain the text.
+    /// Adds an effect to the digest. `ROLLCALL_SIM_TRACE=<text>` prints the effects that contain
+    /// the text.
     pub(crate) fn note(&mut self, what: fmt::Arguments<'_>) {
         if self.is_untraced {
             return;

@@ -1,4 +1,5 @@
-//! Clients that publish, move from node to node, and unregister; and one subscriber on each node that sees every list.
+//! The clients of a cluster world: publishers that move between nodes and unregister, and one
+//! subscriber per node that watches every service.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ use rollcall_core::session::request::{Declared, Request};
 use super::library::{Library, Said};
 use super::rules::{Confirmed, List, Registration, Seen};
 
-/// Where a connection is, and its number in the world.
+/// A client connection: its node, its id there, and its number in the world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Wire {
     pub(super) node: usize,
@@ -27,11 +28,12 @@ pub(super) struct Client {
     pub(super) reconnects_at: Instant,
     pub(super) publishers: Vec<Publisher>,
     pub(super) lives: bool,
-    /// It closed this connection and all before it.
+    /// The number of the last connection that the client closed. All earlier ones are closed too.
     pub(super) void: u64,
-    /// It gives all its registrations this timestamp, as the Node client does on each connection.
+    /// A fixed timestamp for all registrations, as the Node.js client uses across connections.
     pub(super) timestamp: Option<u64>,
-    /// What speaks for it, unless it does so itself as the Java client does.
+    /// The Rust client that sends the requests. Without one, the client behaves like the Java
+    /// client.
     pub(super) library: Option<Library>,
 }
 
@@ -41,10 +43,10 @@ pub(super) struct Publisher {
     pub(super) version: i64,
     pub(super) wanted: bool,
     pub(super) sent_at: Option<Instant>,
-    /// The same was said before: a session may answer this without the owner.
+    /// Whether the request is a resend, which a session may answer without the owner.
     pub(super) is_repeated: bool,
     pub(super) is_answered: bool,
-    /// What it was told that its owner has, or has no more.
+    /// The last registration or removal that the owner confirmed.
     pub(super) confirmed: Option<Confirmed>,
 }
 
@@ -53,7 +55,7 @@ pub(super) struct Subscriber {
     pub(super) wire: Option<Wire>,
     pub(super) reconnects_at: Instant,
     pub(super) seen: BTreeMap<usize, Seen>,
-    /// The last version of each service that came over this connection.
+    /// The last version of each service that was pushed on the current connection.
     pub(super) pushed: BTreeMap<usize, i64>,
 }
 
@@ -64,7 +66,7 @@ impl Publisher {
 }
 
 impl Client {
-    /// What it has to say now, each with a number.
+    /// Returns the requests that are due, with their request ids.
     pub(super) fn requests(&mut self, now: Now, ids: &[DataInfoId]) -> Vec<(u32, Request)> {
         if self.library.is_some() {
             return self.requests_of_library(now, ids);
@@ -127,7 +129,8 @@ impl Client {
         }
     }
 
-    /// With the newest version that there is of each service, and who gave it.
+    /// Handles a response. `newest` has the latest version of each service and the epoch of its
+    /// owner.
     pub(super) fn on_answer(
         &mut self,
         now: Instant,
@@ -145,7 +148,7 @@ impl Client {
                     ..
                 },
             ) => Some((register_id.to_string(), *version)),
-            // Who is refused asks again.
+            // A rejected request is sent again.
             (None, _) => None,
         };
         let Some((id, version)) = answered else {
@@ -157,7 +160,7 @@ impl Client {
             return;
         };
         one.is_answered = true;
-        // After that a session answers without its owner.
+        // After this timeout a session responds without waiting for the owner.
         let is_by_owner = |sent| now.since(sent) < limits::ANSWER_WITHIN;
         if let Some((above, counter)) = newest[one.service]
             && !one.is_repeated
@@ -171,7 +174,7 @@ impl Client {
         }
     }
 
-    /// What there is to know of a registration of this client.
+    /// The status of a registration, if it belongs to this client.
     pub(super) fn registration(
         &self,
         id: &str,
@@ -181,7 +184,7 @@ impl Client {
         if client != format!("p{}", self.number) {
             return None;
         }
-        // It may have another in its place by now.
+        // The client may have replaced the publisher with another.
         let is_wanted = |one: &Publisher| one.id == id && one.wanted;
         Some(Registration {
             wanted: self.lives && self.publishers.iter().any(is_wanted),
@@ -190,21 +193,21 @@ impl Client {
         })
     }
 
-    /// What lists of this service must show of it, or must not.
+    /// The confirmed registrations and removals that lists of this service must reflect.
     pub(super) fn confirmed(&self, service: usize) -> impl Iterator<Item = (&str, Confirmed)> {
         let publishers = self
             .publishers
             .iter()
             .filter(move |one| one.service == service);
         let confirmed = publishers.filter_map(|one| Some((one, one.confirmed?)));
-        // What it says since may count already, and what it closed is gone.
+        // Skip what the client has changed since, and what belonged to a closed connection.
         confirmed
             .filter(|(one, it)| one.wanted == it.word.is_some())
             .filter(|(_, it)| it.word.is_none_or(|(_, connection)| connection > self.void))
             .map(|(one, it)| (one.id.as_str(), it))
     }
 
-    /// What should be shown of it in the end.
+    /// The client's entries in the final list of a service.
     pub(super) fn published(&self, service: usize) -> List {
         let Some(wire) = self.wire.filter(|_| self.lives) else {
             return List::new();
@@ -217,7 +220,7 @@ impl Client {
     }
 }
 
-/// The subscription of a service; the id says which.
+/// The subscription request for a service. Its registration id names the service.
 pub(super) fn subscription(service: usize, ids: &[DataInfoId]) -> Request {
     Request::Subscriber {
         declared: declared(&ids[service], &format!("s{service}"), 1, 0),
@@ -227,7 +230,7 @@ pub(super) fn subscription(service: usize, ids: &[DataInfoId]) -> Request {
     }
 }
 
-/// What a published text says.
+/// Parses a published text into registration id, client version and connection number.
 pub(super) fn word_of(text: &str) -> (String, (i64, u64)) {
     let mut parts = text.split(' ');
     let mut part = || parts.next().expect("three parts");

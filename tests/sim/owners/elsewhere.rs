@@ -1,6 +1,8 @@
-//! Another data center: a session there is a client of whichever node of this one takes it, and shows its own subscriber what it is told.
+//! A second data center: a session that federates with any node of the simulated cluster and pushes
+//! what it receives to its own subscriber.
 //!
-//! What that subscriber sees is judged by the rules for those who are here. It never connects anew: no list of it may ever go back.
+//! The same invariants apply to that subscriber as to local ones. It never reconnects, so its lists
+//! must never go back.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -22,9 +24,9 @@ use super::omissions::Omitted;
 use super::sockets::{CLIENTS_AT, asked, written};
 use crate::random::Random;
 
-/// What this data center is called there.
+/// The name of the simulated cluster in the remote data center.
 const HERE: &str = "here";
-/// The connection of its subscriber.
+/// The connection of the remote subscriber.
 const SUBSCRIBER: ConnectId = ConnectId {
     core: CoreId(0),
     slot: 1,
@@ -32,17 +34,17 @@ const SUBSCRIBER: ConnectId = ConnectId {
 };
 
 pub(super) struct Elsewhere {
-    /// Its own: all else goes on as if it were not there.
+    /// A separate generator, so that the remote center does not use up the world's random numbers.
     random: Random,
     session: Session,
     client: Client,
     names: Interner,
-    /// Its connection to this center.
+    /// The connection to the simulated cluster.
     pub(super) wire: Option<Wire>,
     dials_at: Instant,
-    /// What came over that.
+    /// The frames received on that connection.
     pub(super) arrived: Vec<Vec<u8>>,
-    /// The place of its subscriber among all.
+    /// The index of the remote subscriber in the world's list.
     subscriber: usize,
 }
 
@@ -51,7 +53,7 @@ fn subscriber(service: DataInfoId) -> Registration {
 }
 
 impl World {
-    /// Another data center begins, whose subscriber looks everywhere.
+    /// Starts the remote data center, with a subscriber of global scope.
     pub(super) fn begin_elsewhere(&mut self) {
         let member = Member {
             node: NodeId(1_000),
@@ -76,7 +78,7 @@ impl World {
         });
         self.subscribers.push(Subscriber {
             wire: None,
-            // It is served there.
+            // It never connects to the simulated cluster.
             reconnects_at: Instant(u64::MAX),
             seen: BTreeMap::new(),
             pushed: BTreeMap::new(),
@@ -98,7 +100,7 @@ impl World {
         }
     }
 
-    /// The other center has its turn.
+    /// Runs one turn of the remote data center.
     pub(super) fn run_elsewhere(&mut self) {
         let now = self.now;
         let Some(there) = &mut self.elsewhere else {
@@ -140,7 +142,7 @@ impl World {
         }
     }
 
-    /// The node that took the other center has ended.
+    /// Disconnects the remote data center if it was connected to this node, which crashed.
     pub(super) fn lose_elsewhere(&mut self, node: usize) {
         if let Some(there) = &mut self.elsewhere
             && there.wire.take_if(|wire| wire.node == node).is_some()
@@ -240,7 +242,7 @@ impl World {
                             .for_each(|event| self.hear_elsewhere(event));
                     }
                 }
-                // Nobody publishes there.
+                // The remote center has no publishers, so its session needs no shard.
                 _ => {}
             }
             self.say_from_elsewhere();

@@ -1,4 +1,5 @@
-//! What goes wrong: cuts, crashes, frozen processes that are taken for dead, clients that come and go.
+//! Fault injection for cluster worlds: broken links, crashes, frozen processes that are declared
+//! dead, and clients that come and go.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,7 +31,7 @@ impl World {
             }
         }
         for node in due(&self.back) {
-            // It may be back before it was missed.
+            // A node may return before its absence is detected.
             self.back.remove(&node);
             self.missing.remove(&node);
             self.start(node);
@@ -49,7 +50,8 @@ impl World {
         }
     }
 
-    /// All processes end at once, and come back one after the other. Who is away already has less than the others.
+    /// Crashes all processes at once; they return one by one. A node that was already down has
+    /// older data than the others.
     fn crash_all(&mut self) {
         for node in 0..self.processes.len() {
             if self.is_running(node) {
@@ -58,7 +60,7 @@ impl World {
         }
     }
 
-    /// Somebody is away, whose disk is as it was, and others take over from it.
+    /// Whether a node is down with its disk intact while others take over its slots.
     fn is_taking_over(&self) -> bool {
         let mut away = self.back.keys();
         let has_disks = away.all(|node| self.journals[*node].is_some());
@@ -67,7 +69,8 @@ impl World {
         !self.back.is_empty() && has_disks && is_changing
     }
 
-    /// Whether all will have ended before meta hears what an owner reports now.
+    /// Whether an owner report sent at this time is lost, because all nodes crash before meta
+    /// receives it.
     pub(super) fn is_lost_in_storm(&mut self) -> bool {
         let may_come = self.has_late_storms && self.storm_at.is_none() && !self.calm;
         if may_come && self.is_taking_over() && self.random.chance(300) {
@@ -76,7 +79,8 @@ impl World {
         self.storm_at.is_some()
     }
 
-    /// Every subscriber has been connected for so long that its session knows all that it was ever shown.
+    /// Whether every subscriber has been connected long enough for its session to hold every list
+    /// that it has seen.
     pub(super) fn are_lists_shown(&self) -> bool {
         let now = self.now.monotonic;
         let is_shown = |one: &Subscriber| {
@@ -85,8 +89,9 @@ impl World {
         self.subscribers.iter().all(is_shown)
     }
 
-    /// Two nodes that alone have heard that something was taken back which a half-open connection elsewhere still claims. Subscribers there have
-    /// seen it go.
+    /// Finds an unregistered publisher that a half-open connection on a third node still claims,
+    /// and the only two nodes that know of the removal. A subscriber on the third node has seen the
+    /// publisher go.
     fn only_witnesses(&self) -> Option<([usize; 2], String)> {
         let table = self.meta.table()?;
         let mut clients = self.clients.iter();
@@ -113,8 +118,8 @@ impl World {
         })
     }
 
-    /// Two nodes end at once and come back with nothing: whoever was connected there may have seen what nobody knows any more, and under which
-    /// version.
+    /// Crashes two nodes and erases their disks. Their subscribers may have seen lists and versions
+    /// that no node remembers.
     fn lose_two(&mut self, one: usize, other: usize) {
         self.tell(|| format!("n{} and n{} end and lose their disks", one + 1, other + 1));
         self.versions = Versions::default();
@@ -133,7 +138,7 @@ impl World {
         }
     }
 
-    /// The process ends with all it knows but for what its journal has; its connections end, too.
+    /// Crashes a process and closes its connections. Only its journal survives.
     pub(super) fn crash(&mut self, node: usize) {
         let now = self.now.monotonic;
         self.tell(|| format!("n{} ends", node + 1));
@@ -166,7 +171,7 @@ impl World {
         }
     }
 
-    /// What happens in a busy world.
+    /// Injects the faults and client actions of one tick of the busy phase.
     pub(super) fn act(&mut self) {
         let nodes = self.processes.len();
         let node = self.random.index(nodes);
@@ -177,7 +182,7 @@ impl World {
                 let core = CORES[self.random.index(CORES.len())];
                 self.cut_link(node, core, next);
             }
-            // Too short for the node to be missed.
+            // Too short for the node to be declared dead.
             15..20 if self.is_safe_to_lose() => self.hold(node, next, 800),
             20..22 => self.set_clock(node),
             _ => {}
@@ -187,7 +192,7 @@ impl World {
                 6 | 7 => self.hold(node, next, 6_000),
                 4 | 5 if nodes > 2 && self.are_lists_shown() => self.lose_two(node, next),
                 3..=5 => self.crash_all(),
-                // It may be taken for dead.
+                // Possibly long enough for the node to be declared dead.
                 0 | 1 => self.freeze(node, 6_000),
                 _ => {
                     self.crash(node);
@@ -219,7 +224,8 @@ impl World {
         }
     }
 
-    /// One failure at a time: everything that the node has is somewhere else, and nobody is about to be missed.
+    /// Whether another failure is allowed: every slot is replicated, and no node is about to be
+    /// declared dead.
     pub(super) fn is_safe_to_lose(&self) -> bool {
         let is_well = |process: &Process| {
             let life = process.life();
@@ -240,7 +246,7 @@ impl World {
         }
     }
 
-    /// Until then somebody is silent; it is missed some time later at most.
+    /// Notes that a node is silent until this time. It may be declared dead up to a second later.
     pub(super) fn trouble(&mut self, until: Instant) {
         self.troubled_until = self.troubled_until.max(until + Duration::from_secs(1));
     }
@@ -275,7 +281,7 @@ impl World {
         }
     }
 
-    /// The client goes elsewhere; the server hears of it so much later at most.
+    /// Moves a client to another connection. The server notices the close within `up_to_ms`.
     pub(super) fn leave(&mut self, number: usize, up_to_ms: u64) {
         let noticed = self.later(up_to_ms.max(1));
         let away = self.later(300);
@@ -287,7 +293,7 @@ impl World {
         }
     }
 
-    /// Nothing goes wrong any more.
+    /// Stops all faults.
     pub(super) fn calm_down(&mut self) {
         self.calm = true;
         if self.has_operators {

@@ -1,4 +1,5 @@
-//! The real journal of each shard, on a disk that takes no time: a killed process comes back with what it had written.
+//! The real journal of each shard on a disk without latency. A killed process returns with what it
+//! had written.
 
 use rollcall_core::data::Data;
 use rollcall_core::data::journal::replay::ReplayedService;
@@ -12,7 +13,7 @@ use super::nodes::World;
 use crate::crashes::INTERVAL;
 use crate::disk::Disk;
 
-/// What a process has left.
+/// The journals that a killed process left behind.
 #[derive(Default)]
 pub(super) struct Left {
     shards: Vec<(Disk, Former)>,
@@ -21,7 +22,7 @@ pub(super) struct Left {
 }
 
 impl World {
-    /// The shard of one of so many cores, with its part of what was left.
+    /// Creates the shard of one core from its part of the journals.
     pub(super) fn recover(
         &self,
         node: usize,
@@ -55,7 +56,8 @@ impl World {
         (data, disk)
     }
 
-    /// Ends a process and reads its disks. Where everything was written, that must be what it held.
+    /// Kills a process and replays its journals. A journal without pending records must match what
+    /// the shard held.
     pub(super) fn kill(&mut self, node: usize) -> Option<Left> {
         let mut left = Left::default();
         for (shard, mut worker) in (0..).zip(self.processes[node].take()?.workers) {

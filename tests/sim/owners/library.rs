@@ -1,6 +1,8 @@
-//! Clients that speak by the client of `core`, as programs in Rust do: the world says what is to be listed, the library has servers list it.
+//! Clients that use the state machine of the Rust client. The world decides what is published, and
+//! the state machine sends the requests.
 //!
-//! A list shows over which connection each word came. The library says the same words to each server, so the world adds that on the way.
+//! Each published text ends with the number of its connection. The state machine sends the same
+//! text to every server, so the world appends the number in transit.
 
 use std::collections::BTreeMap;
 
@@ -19,16 +21,16 @@ use super::clients::Publisher;
 pub(super) struct Library {
     client: Client,
     names: Interner,
-    /// Which registration goes by what id, and in which version it is to be.
+    /// The world's id and the desired version of each registration.
     told: BTreeMap<Registration, (String, i64)>,
-    /// The same by the ids that servers know.
+    /// The world's id for each registration id on the wire.
     ids: BTreeMap<RegisterId, String>,
 }
 
-/// Something that it says to a server.
+/// A request from the Rust client.
 pub(super) struct Said {
     pub(super) number: u32,
-    /// Of which registration of the world.
+    /// The world's id of the registration.
     pub(super) id: String,
     pub(super) request: Request,
 }
@@ -57,7 +59,7 @@ impl Library {
         self.client.disconnected();
     }
 
-    /// Is told by its program what is to be so. Gives whether servers have nothing to hear of it.
+    /// Applies the desired state of a publisher. Returns true if no request is needed to reach it.
     pub(super) fn follow(&mut self, now: Instant, one: &Publisher, ids: &[DataInfoId]) -> bool {
         let (_, number) = one.id.split_once('-').expect("a client and a number");
         let number = number.parse().expect("a number");
@@ -77,7 +79,7 @@ impl Library {
         !self.client.takes_back(&registration)
     }
 
-    /// What it says over this connection.
+    /// Returns the requests to send on this connection.
     pub(super) fn says(&mut self, now: Now, connection: u64) -> Vec<Said> {
         let mut bytes = Vec::new();
         let lives = self.client.go_on(now, &mut bytes);
@@ -114,7 +116,7 @@ impl Library {
         said
     }
 
-    /// Takes an answer. Gives which registration is as it should be by that, and in which version.
+    /// Handles a response. Returns the id and version of the registration that it confirms.
     pub(super) fn take(
         &mut self,
         now: Instant,

@@ -1,7 +1,9 @@
-//! What nodes say to each other while it is on its way: late, held in one direction while the other goes on, or lost with the link.
+//! The peer links of a cluster world. Messages are delayed, blocked in one direction, or lost with
+//! their link.
 //!
-//! As in `io/src/links/parcels.rs` each core speaks over links that it has dialled, to the life of the other node that its table has; without a
-//! link what it says is lost, and both hear of the next one. What two cores say may overtake each other.
+//! As in production, each core sends over links that it dialed, to the incarnation of the peer in
+//! its slot table. Messages sent without a link are lost, and both ends are notified of the next
+//! link. Messages of different cores may overtake each other.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -18,10 +20,10 @@ use super::omissions::Omitted;
 use super::processes::{CORES, Process};
 use crate::world::node_id;
 
-/// A peer that is not heard for so long is gone, as `io/src/links/link.rs` has it.
+/// The silence after which a link is closed, as in production.
 const SILENCE: Duration = limits::LINK_LOOK_EVERY.saturating_mul(3);
 
-/// The kernel sends on for a process that is no more.
+/// How long the kernel may keep sending the data of a process that has exited.
 const LAST_WORDS_MS_MAX: u64 = 5_000;
 
 pub(super) enum Item {
@@ -29,17 +31,17 @@ pub(super) enum Item {
     Linked,
 }
 
-/// Over which a core speaks to another node.
+/// The link from one core to another node.
 #[derive(Default)]
 pub(super) struct Link {
-    /// The life of the other that is meant; nobody if it is not listed.
+    /// The incarnation of the peer to connect to. `None` if the slot table does not list the peer.
     meant: Option<Incarnation>,
-    /// It is down, and dialled at this time.
+    /// When the link is dialed, if it is down.
     dials_at: Option<Instant>,
     on_its_way: VecDeque<(Instant, Item)>,
 }
 
-/// One direction in which nothing gets through.
+/// A one-way network partition.
 pub(super) struct Hold {
     pub(super) from: usize,
     to: usize,
@@ -48,7 +50,7 @@ pub(super) struct Hold {
 }
 
 impl World {
-    /// `Parcels::keep`: a link of each core to each other node in the life that this table has.
+    /// Points the links of every core at the incarnations that this table lists.
     pub(super) fn keep_links(&mut self, from: usize, table: &Table) {
         for core in self.cores_of(from) {
             for to in (0..self.processes.len()).filter(|to| *to != from) {
@@ -62,7 +64,7 @@ impl World {
         }
     }
 
-    /// Dials what is down: both sides hear of a link before anything that comes over it.
+    /// Dials the links that are down. Both ends learn of a link before any message crosses it.
     pub(super) fn dial(&mut self, from: usize) {
         let now = self.now.monotonic;
         let is_due = |link: &Link| link.dials_at.is_some_and(|at| at <= now);
@@ -99,7 +101,7 @@ impl World {
         }
     }
 
-    /// Takes up what has come from another node.
+    /// Delivers what has arrived from another node.
     pub(super) fn hear_node(&mut self, from: usize, node: usize) {
         if self.is_held(from, node) {
             return;
@@ -114,7 +116,7 @@ impl World {
         }
     }
 
-    /// What has lost its place in the stream arrives.
+    /// Delivers the out-of-order messages that are due.
     pub(super) fn hear_strays(&mut self, node: usize) {
         let now = self.now.monotonic;
         let strays = std::mem::take(&mut self.strays).into_iter();
@@ -128,7 +130,7 @@ impl World {
 
     fn take_up(&mut self, from: usize, node: usize, item: Item) {
         match item {
-            // Any core may have been waited for by one of the other node.
+            // Any core may have lost messages from the sending core.
             Item::Linked => {
                 for core in self.cores_of(node) {
                     self.hear_linked(node, core, node_id(from));
@@ -154,7 +156,7 @@ impl World {
         }
     }
 
-    /// All links between two nodes are lost, with some of what is on its way.
+    /// Breaks all links between two nodes, losing some of the messages in flight.
     pub(super) fn cut(&mut self, one: usize, other: usize) {
         for core in CORES {
             self.cut_link(one, core, other);
@@ -172,7 +174,8 @@ impl World {
         }
     }
 
-    /// The process that spoke and listened has ended: what it said last is on its way yet, some of it for so long that its next life speaks first.
+    /// Ends the links of a crashed process. Its last messages are still in flight, and some arrive
+    /// after those of its next incarnation.
     pub(super) fn end_links(&mut self, node: usize) {
         let now = self.now.monotonic;
         let random = &mut self.random;
@@ -194,7 +197,7 @@ impl World {
         }
     }
 
-    /// What one node says to another does not get through for a time; what the other says does.
+    /// Blocks the traffic from one node to another for a while. The other direction keeps working.
     pub(super) fn hold(&mut self, from: usize, to: usize, up_to_ms: u64) {
         let (since, until) = (self.now.monotonic, self.later(up_to_ms));
         self.tell(|| format!("n{} is not heard by n{}", from + 1, to + 1));
@@ -212,7 +215,7 @@ impl World {
         holds.any(|hold| (hold.from, hold.to) == (from, to))
     }
 
-    /// Ends what was held for long enough; where a node is silent for too long all links are given up.
+    /// Ends the partitions that have expired, and breaks the links across those that last too long.
     pub(super) fn release(&mut self) {
         let now = self.now.monotonic;
         let calm = self.calm;

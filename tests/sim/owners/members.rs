@@ -1,5 +1,6 @@
-//! What the control executor of a node does in its cluster, as `roles/src/node/membership` has it: it follows the log, joins, says that it is there, and
-//! proposes what its owners report; as leader it says who is gone, and plans what changes next.
+//! A model of a node's membership logic in `roles/src/node/membership`. It follows the log, joins,
+//! renews its lease and proposes its owners' reports. As leader it also declares nodes dead and
+//! plans slot moves.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -17,7 +18,8 @@ use rollcall_core::model::names::NodeId;
 
 use crate::model_log::ModelConsensus;
 
-/// What a node proposes for, one command after the other; several of these go on at once.
+/// The reason for a proposal. Commands of one purpose are proposed one at a time; different
+/// purposes run concurrently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Purpose {
     Join,
@@ -26,23 +28,23 @@ enum Purpose {
     Plan,
 }
 
-/// `Member` of `roles/src/node/membership/member.rs`.
+/// The membership state of one process.
 pub(super) struct Member {
     consensus: ModelConsensus,
-    /// As it wants to be listed.
+    /// The entry that this node wants in the member list.
     pub(super) me: Node,
     pub(super) state: ClusterState,
     leadership: Leadership,
     pub(super) leases: Leases,
     planner: Planner,
     pub(super) reports: Reports,
-    /// How many nodes shall have each slot.
+    /// The replication factor.
     copies: usize,
-    /// The last table that was looked at, and the last of which the cores were told.
+    /// The last slot table that was examined. `installed` is the last one given to the cores.
     seen: Epoch,
     told: Epoch,
     looks_at: Instant,
-    /// The first command of each purpose is under way.
+    /// The queued commands of each purpose. The first one is in flight.
     under_way: BTreeMap<Purpose, (Proposal, VecDeque<ClusterCommand>)>,
     proposed: u64,
 }
@@ -66,7 +68,8 @@ impl Member {
         }
     }
 
-    /// `Member::listen`: hears what was committed, and does what is due by that. True if the cluster was begun anew.
+    /// Applies what was committed and does what follows from it. Returns true if the cluster
+    /// entered a new generation.
     pub(super) fn listen(&mut self, now: Instant) -> bool {
         let (is_new, former) = (self.state.founding().is_none(), self.state.generation());
         while let Some(told) = self.consensus.next() {
@@ -86,7 +89,8 @@ impl Member {
         !is_new && former < self.state.generation()
     }
 
-    /// `Member::look_after`: judges who is gone, or gives whom to tell that this node is there.
+    /// As leader, declares nodes with expired leases dead. As follower, returns the leader with
+    /// which to renew the lease.
     pub(super) fn look_after(&mut self, now: Instant) -> Option<NodeId> {
         if now < self.looks_at {
             return None;
@@ -108,14 +112,15 @@ impl Member {
         }
     }
 
-    /// `Member::suspect`: nobody listens any more where this node was.
+    /// Notes that the port of this node refuses connections.
     pub(super) fn suspect(&mut self, node: NodeId) {
         if let Some(listed) = self.state.node(node) {
             self.leases.suspect(node, listed.incarnation);
         }
     }
 
-    /// `Member::tell_cores`: a table that they do not know. They begin with one that has this life of their node.
+    /// Returns a slot table that the cores do not have yet. Their first table must list this
+    /// incarnation of the node.
     pub(super) fn news(&mut self) -> Option<Arc<Table>> {
         let table = self.state.slots()?;
         let is_first = self.told == Epoch::default();
@@ -130,7 +135,7 @@ impl Member {
         self.state.node(self.me.id) == Some(&self.me)
     }
 
-    /// `Member::tend`, and what it does about slots.
+    /// Proposes what is due: joining, owner reports and, as leader, slot changes.
     fn tend(&mut self, now: Instant) {
         if self.leadership != Leadership::Nobody && !self.is_listed() {
             let joined = ClusterCommand::NodeJoined(self.me.clone());
@@ -167,7 +172,8 @@ impl Member {
         self.propose(purpose, commands.collect());
     }
 
-    /// Proposes the first of these, unless something is under way for this purpose; the others follow when it is answered.
+    /// Proposes the first command, unless one is in flight for this purpose. Each further command
+    /// follows the result of the previous one.
     fn propose(&mut self, purpose: Purpose, commands: VecDeque<ClusterCommand>) {
         let Some(first) = commands.front().cloned() else {
             return;
@@ -191,7 +197,8 @@ impl Member {
         commands.pop_front();
         self.propose(purpose, commands);
         if purpose == Purpose::Join && matches!(outcome, Ok(Err(ClusterRefusal::Ended { .. }))) {
-            // It was declared gone, and joins as another life of it. A real one draws the number.
+            // The node was declared dead and rejoins as a new incarnation. A real node picks a
+            // random number.
             self.me.incarnation += 1 << 32;
             self.me.remembers = true;
         }

@@ -1,4 +1,5 @@
-//! Meta as the world drives it: the model log, who leads, and how late each node hears of what was committed.
+//! Drives meta in a cluster world: the model log, the leader, and how far each node lags behind the
+//! commits.
 
 use std::cell::Ref;
 use std::time::Duration;
@@ -15,16 +16,16 @@ use crate::world::node_id;
 
 pub(super) const SLOTS: SlotCount = SlotCount::new(8);
 
-/// The log, and whom the world has lead.
+/// The model log and its current leader.
 pub(super) struct Meta {
     pub(super) log: ModelLog,
     pub(super) leader: Option<usize>,
-    /// When somebody else leads.
+    /// When the next leader is elected.
     elects_at: Instant,
 }
 
 impl Meta {
-    /// The cluster begins, as `roles/src/meta/raft/boot.rs` has it.
+    /// Founds the cluster.
     pub(super) fn founded() -> Self {
         let log = ModelLog::default();
         log.lead(NodeId(0));
@@ -42,23 +43,24 @@ impl Meta {
         }
     }
 
-    /// What the log comes to, whoever knows it.
+    /// The state after all committed commands.
     pub(super) fn state(&self) -> Ref<'_, ClusterState> {
         self.log.newest()
     }
 
-    /// Who has which slot; nothing before a node has joined.
+    /// The committed slot table. `None` until a node has joined.
     pub(super) fn table(&self) -> Option<Ref<'_, Table>> {
         Ref::filter_map(self.state(), ClusterState::slots).ok()
     }
 
-    /// The life in which a node is up.
+    /// The incarnation under which a node is listed.
     pub(super) fn life(&self, node: NodeId) -> Option<Incarnation> {
         let state = self.state();
         state.node(node).map(|node| Incarnation(node.incarnation))
     }
 
-    /// Whether the owner of each slot has told that it has everything, and a copy can take its place.
+    /// Whether the owner of every slot has reported that it is complete, and a replica can take
+    /// over.
     pub(super) fn is_settled(&self) -> bool {
         let table = self.table();
         table.is_some_and(|table| table.rows().all(|(_, row)| row.is_settled()))
@@ -66,7 +68,7 @@ impl Meta {
 }
 
 impl World {
-    /// Commands get their places, nodes hear of them, and leaders change.
+    /// Commits commands, delivers them to the nodes, and changes leaders.
     pub(super) fn run_meta(&mut self) {
         self.elect();
         if self.calm {
@@ -96,7 +98,8 @@ impl World {
         }
     }
 
-    /// Who is gone or frozen leads no more; who leads may change without a reason, too.
+    /// Deposes a leader that is down or frozen, and now and then a healthy one. Elects the next
+    /// after a delay.
     fn elect(&mut self) {
         let now = self.now.monotonic;
         let leads = self.meta.leader.is_some_and(|node| self.is_running(node));

@@ -1,4 +1,5 @@
-//! The world: processes, what is between them, and clients that know what they published.
+//! The state of a cluster world: processes, the network between them, and clients that know what
+//! they published.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,7 +27,7 @@ pub(super) const CLIENTS: usize = 8;
 
 pub(super) struct World {
     pub(super) seed: u64,
-    /// Of the machines' tables: it makes no difference.
+    /// The hash seed, which must not affect the result.
     pub(super) tables: Seed,
     pub(super) now: Now,
     pub(super) trace: u64,
@@ -36,58 +37,63 @@ pub(super) struct World {
     pub(super) calm: bool,
     pub(super) ids: Vec<DataInfoId>,
     pub(super) processes: Vec<Option<Process>>,
-    /// Processes that are down: when others find that nobody listens there, and when they come back.
+    /// When the others detect that each crashed node is down. `restarts_at` has the time at which
+    /// it returns.
     pub(super) missing: BTreeMap<usize, Instant>,
     pub(super) back: BTreeMap<usize, Instant>,
-    /// What those have on their disks that were killed.
+    /// The journals of the crashed nodes.
     pub(super) journals: Vec<Option<Left>>,
-    /// From which core of whom, and to whom.
+    /// The links, by sending node, sending core and receiving node.
     pub(super) links: BTreeMap<(usize, CoreId, usize), Link>,
     pub(super) holds: Vec<Hold>,
     pub(super) meta: Meta,
-    /// How many nodes shall have each slot.
+    /// The replication factor.
     pub(super) copies: usize,
-    /// All may end while one is away already.
+    /// Whether all nodes may crash while one is already down.
     pub(super) has_storms: bool,
-    /// All may end when that one's successor has spoken for a while, and meta has not heard of it.
+    /// Whether all nodes may crash after that node's successor has served for a while without meta
+    /// knowing.
     pub(super) has_late_storms: bool,
-    /// When they will.
+    /// When that crash happens.
     pub(super) storm_at: Option<Instant>,
-    /// Operators change the cluster, in which some nodes have one role alone.
+    /// Whether operators change the cluster. Some nodes of such a world have only one role.
     pub(super) has_operators: bool,
-    /// Until then somebody may be missed who is there.
+    /// Until this time a live node may be declared dead.
     pub(super) troubled_until: Instant,
     pub(super) clients: Vec<Client>,
     pub(super) subscribers: Vec<Subscriber>,
-    /// Another data center, in some worlds.
+    /// The second data center, in some worlds.
     pub(super) elsewhere: Option<Elsewhere>,
-    /// Ends of connections that their servers hear of later.
+    /// Closed connections, and when their servers notice.
     pub(super) closing: Vec<(Instant, Wire)>,
     pub(super) versions: Versions,
     pub(super) drawn: u64,
-    /// When each node was seen last, by whoever listens.
+    /// When each node was last reachable.
     pub(super) seen_at: Vec<Instant>,
-    /// Some listed node was silent for so long that an owner may have gone on without its word.
+    /// Whether a listed node was silent so long that an owner may have taken over without its
+    /// resync.
     pub(super) has_been_silent: bool,
-    /// Some process was declared gone though it lived.
+    /// Whether a live process was declared dead.
     pub(super) has_lived_anew: bool,
-    /// How many processes have ended with what they knew.
+    /// The number of crashes so far.
     pub(super) crashes: usize,
-    /// Taken back by its client: all ended that were told so, and the session that has its half-open connection has seen it go.
+    /// An unregistered publisher whose removal only crashed nodes recorded. The session with its
+    /// half-open connection has seen it leave the list.
     pub(super) seen_to_go: Option<String>,
     skews_ms: Vec<u64>,
-    /// What has lost its place in the stream: from whom, and to whom.
+    /// Messages that arrive out of order: arrival time, sender, receiver and bytes.
     pub(super) strays: Vec<(Instant, usize, usize, Vec<u8>)>,
     pub(super) omitted: Option<Omitted>,
     pub(super) asked: BTreeMap<(usize, u64, DataInfoId), u32>,
-    /// Ownerships of which an owner heard that nobody claims anything.
+    /// The slot epochs for which empty resyncs were forged.
     pub(super) forged: BTreeSet<(Slot, Counter)>,
-    /// Registrations whose connections ended, and when the holds end that may have begun with that.
+    /// Registrations whose connection ended, and when the protection that may have started with
+    /// that expires.
     pub(super) held: BTreeMap<(DataInfoId, RegisterId), Instant>,
     pub(super) broken: Option<String>,
 }
 
-/// Whether half of the clients speak by the library for Rust: in some worlds of each kind.
+/// Whether half of the clients use the Rust client. This is so in some worlds of every kind.
 fn has_library(seed: u64) -> bool {
     seed / 16 % 7 == 4
 }
@@ -184,7 +190,7 @@ impl World {
         self.clients.push(client);
     }
 
-    /// A line for whoever looks for a fault: `ROLLCALL_SIM_TRACE=1`.
+    /// Prints a line for debugging if `ROLLCALL_SIM_TRACE` is set.
     pub(super) fn tell(&self, what: impl FnOnce() -> String) {
         if self.is_traced {
             println!("{} ms  {}", self.now.monotonic.0 / 1_000_000, what());
@@ -196,7 +202,7 @@ impl World {
         self.drawn
     }
 
-    /// What the clocks of a node say: those of two nodes differ by up to minutes.
+    /// The time on a node. The wall clocks of two nodes differ by up to two minutes.
     pub(super) fn now_at(&self, node: usize) -> Now {
         let wall_ms = self.now.wall_ms + self.skews_ms[node];
         Now {
@@ -205,7 +211,7 @@ impl World {
         }
     }
 
-    /// Somebody sets the clock of a node, forward or back.
+    /// Steps the wall clock of a node forward or back.
     pub(super) fn set_clock(&mut self, node: usize) {
         self.skews_ms[node] = self.random.below(120_000);
     }
@@ -238,7 +244,7 @@ impl World {
         self.verdict()
     }
 
-    /// The rule that was broken, if one was.
+    /// Returns the violated invariant, if there is one.
     pub(super) fn verdict(&mut self) -> Result<(), String> {
         let at = self.now.monotonic.0 / 1_000_000;
         let seed = self.seed;
@@ -247,7 +253,8 @@ impl World {
         })
     }
 
-    /// After a calm time: every list is what clients publish, and every owner is complete.
+    /// Checks after the calm phase that every list matches what the clients publish and every owner
+    /// is complete.
     pub(super) fn check_quiet(&mut self) -> Result<(), String> {
         let seed = self.seed;
         for (node, process) in self.processes.iter_mut().enumerate() {

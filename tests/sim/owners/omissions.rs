@@ -1,4 +1,5 @@
-//! Rules that are left out, one at a time: the world sees to it that they do not hold. This is the test of the simulator itself.
+//! Protocol rules that the world can disable, one at a time. An invariant must then fail, which
+//! tests the simulator itself.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -20,52 +21,53 @@ use super::nodes::World;
 use super::sockets::CLIENTS_AT;
 use crate::world::{node_id, node_index};
 
-/// A rule that is left out: the world sees to it that it does not hold.
+/// A disabled rule. Each variant describes the behavior without the rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Omitted {
-    /// An owner tells what no replica has.
+    /// An owner sends changes that no replica has.
     ReplicaFirst,
-    /// An owner is complete though sessions have not declared.
+    /// An owner becomes complete before the sessions have resynced.
     DeclaredByAll,
-    /// A session asks for a list once, whoever owns it later.
+    /// A session requests a list only once, even if the owner changes.
     InterestAgain,
-    /// A session declares once, whoever owns the slot later.
+    /// A session resyncs only once, even if the owner changes.
     DeclareAgain,
-    /// A Declare comes later than what was said behind it.
+    /// A resync arrives after messages that were sent later.
     OneStream,
-    /// A session drops what the owner of an older table says, though the slot is still its.
+    /// A session drops messages sent under an older slot table, although the sender still owns the
+    /// slot.
     FencedByCounter,
-    /// After a cut nothing of a copy, nor a seal, is sent again.
+    /// After a link breaks, neither replication data nor a seal is resent.
     CopiedAgain,
-    /// After a cut a session neither asks nor declares again, nor says what was lost.
+    /// After a link breaks, a session resends neither interests, resyncs nor lost changes.
     ToldAgain,
-    /// A learner becomes first replica before it has the copy.
+    /// A learner becomes first replica before it is in sync.
     LevelOnly,
-    /// A session that was declared gone though it lives goes on as if it had not been.
+    /// A live session that was declared dead keeps its old incarnation.
     DeclaredAnew,
-    /// Nobody asks who had a slot before all of them were killed.
+    /// Nodes that restart with their journals do not count as previous replicas.
     KeepersFirst,
-    /// Who had a slot before all of them were killed has no word in what its next owner shows.
+    /// The data of previous replicas is ignored after all nodes were killed.
     KeepersAsked,
-    /// Sessions do not tell an owner that may lack something what they show.
+    /// Sessions do not send their cached lists to an owner that may lack data.
     ShownDeclared,
-    /// Sessions keep to themselves what was taken back.
+    /// Sessions leave removals out of a resync.
     RemovedDeclared,
-    /// An owner takes what a session said in a life that is over.
+    /// An owner accepts messages from a past incarnation of a session.
     SessionsFencedByLife,
-    /// Whoever had a slot before goes on answering for it.
+    /// The previous owner of a slot keeps confirming registrations.
     FormerOwnerSilent,
-    /// A process that comes back is taken for the one that ended.
+    /// A restarted process reuses the incarnation of the crashed one.
     NumberedAnew,
-    /// An owner that was no first replica answers as if it had been.
+    /// An owner that was not the first replica acts as if it had all data.
     WholeAlone,
-    /// What the clients of a dead session publish goes at once.
+    /// The publishers of a dead session are removed without a grace period.
     GraceOfTheDead,
-    /// What a client takes back stays as if its connection had merely ended.
+    /// An unregistered publisher is protected as if only its connection had ended.
     TakenBackAtOnce,
-    /// The end of a hold takes whatever its client claims by then.
+    /// When a protection expires, it also removes the client's newer registration.
     ClaimsHeld,
-    /// Another data center is not told again, after a cut, what is followed there.
+    /// A remote data center does not subscribe again after a reconnect.
     FollowedAgain,
 }
 
@@ -141,7 +143,7 @@ impl OmittingObserver {
 }
 
 impl World {
-    /// Whether a rule is left out that this would follow.
+    /// Whether the omitted rule drops or delays this message.
     pub(super) fn is_omitted(&mut self, from: usize, to: usize, parcel: &Parcel) -> bool {
         if let (Some(Omitted::ClaimsHeld), Content::ToData(said)) = (self.omitted, &parcel.content)
         {
@@ -170,7 +172,8 @@ impl World {
         }
     }
 
-    /// A client that is back while its former claim is held has one of its own. It goes with the hold as if both were one.
+    /// If a client registers again while its old registration is protected, schedules the removal
+    /// of the new one for the end of the protection.
     fn end_with_hold(&mut self, from: usize, to: usize, parcel: &Parcel, said: &ToData) {
         let now = self.now.monotonic;
         match said {
@@ -215,7 +218,7 @@ impl World {
         }
     }
 
-    /// Whoever hears this takes it for the word of a session that is there.
+    /// Relabels a session's message with the session's current incarnation.
     pub(super) fn confuse_lives(&self, node: usize, from: NodeId, parcel: &mut Parcel) {
         let process = self.processes[node].as_ref();
         let Some((table, _)) = process.and_then(|process| process.follows.as_ref()) else {
@@ -230,7 +233,8 @@ impl World {
         }
     }
 
-    /// Whoever has a slot no more answers a session that does not know it yet; false if there is no such answer.
+    /// Makes the previous owner of a slot confirm a registration from a session with an outdated
+    /// table. Returns whether it did.
     pub(super) fn is_answered_by_former(
         &mut self,
         node: usize,
@@ -260,14 +264,14 @@ impl World {
         is_over
     }
 
-    /// The number of a process that starts.
+    /// The incarnation of a starting process.
     pub(super) fn numbered(&self, node: usize, fresh: u64) -> u64 {
         let former = self.meta.life(node_id(node));
         let former = former.filter(|_| self.omitted == Some(Omitted::NumberedAnew));
         former.map_or(fresh, |former| former.0)
     }
 
-    /// The table as owners know it.
+    /// The slot table as the engines get it.
     pub(super) fn as_told(&self, table: &Arc<Table>) -> Arc<Table> {
         if self.omitted != Some(Omitted::WholeAlone) {
             return Arc::clone(table);
@@ -280,7 +284,7 @@ impl World {
         Arc::new(Table::new(table.epoch(), nodes, sessions, rows.collect()))
     }
 
-    /// Nobody awaits the clients of sessions that are gone.
+    /// Ends the grace period for the clients of dead sessions.
     pub(super) fn end_graces(&mut self, node: usize, core: CoreId) {
         if self.omitted == Some(Omitted::GraceOfTheDead) {
             let all = Clients::at([CLIENTS_AT.ip()]);
@@ -288,7 +292,7 @@ impl World {
         }
     }
 
-    /// What an owner hears that another node never said, because a rule is left out.
+    /// The forged reply to this message, if the omitted rule needs one.
     pub(super) fn forged(&mut self, to: NodeId, parcel: &Parcel) -> Option<data::Event> {
         let content = match (self.omitted?, &parcel.content) {
             (
@@ -324,7 +328,7 @@ impl World {
         })
     }
 
-    /// Whether a session drops this only because it knows a newer table.
+    /// Whether a session drops this message only because it has a newer slot table.
     pub(super) fn is_fenced_by_epoch(&self, node: usize, parcel: &Parcel) -> bool {
         let process = self.processes[node].as_ref();
         let follows = process.and_then(|process| process.follows.as_ref());
@@ -333,7 +337,7 @@ impl World {
             && follows.is_some_and(|(table, _)| table.epoch() > parcel.epoch)
     }
 
-    /// A new owner hears at once that every session has declared, though none has.
+    /// Gives a new owner an empty resync from every session.
     pub(super) fn declare_for_all(&mut self, node: usize, core: CoreId, table: &Table) {
         let process = self.processes[node].as_ref().expect("it runs");
         let cores = process.member.me.weight;
@@ -361,7 +365,7 @@ impl World {
         }
     }
 
-    /// An owner reports at once that a learner is level.
+    /// Reports every learner as in sync at once.
     pub(super) fn level_early(&mut self, node: usize, table: &Table) {
         let Some(process) = &mut self.processes[node] else {
             return;

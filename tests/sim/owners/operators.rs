@@ -1,4 +1,5 @@
-//! What operators change while everything runs: who takes part, how many copies there are, whether slots move, and the cluster itself after a loss.
+//! Operator actions in a cluster world: draining nodes, changing the replication factor, pausing
+//! slot moves, and recovering from the loss of meta.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use crate::world::node_id;
 const COPIES_MAX: u64 = 3;
 
 impl World {
-    /// An operator changes something now and then.
+    /// Takes an operator action now and then.
     pub(super) fn operate(&mut self) {
         if self.random.chance(1) && self.is_safe_to_lose() && self.are_lists_shown() {
             self.begin_anew();
@@ -33,13 +34,13 @@ impl World {
         }
     }
 
-    /// Slots move, and each has a copy: nothing else is left to operators when everything is to come right.
+    /// Enables slot moves and two copies per slot, so that the cluster can converge.
     pub(super) fn stop_operating(&mut self) {
         self.set_moves(true);
         self.set_copies(2);
     }
 
-    /// The meta nodes are lost for good, and one goes on from what it knows.
+    /// Loses the meta nodes for good and restarts the cluster from the state of one node.
     fn begin_anew(&mut self) {
         let node = self.random.index(self.processes.len());
         if !self.is_running(node) {
@@ -51,7 +52,7 @@ impl World {
         self.trouble(self.now.monotonic + Duration::from_secs(5));
     }
 
-    /// Another data node stays.
+    /// Whether another data node remains.
     fn may_leave(&self, node: usize) -> bool {
         let table = self.meta.table();
         table.is_some_and(|table| {

@@ -1,4 +1,5 @@
-//! Processes: the machines of each core, the member that they share, and what they say to each other before anything leaves the node.
+//! The processes of a cluster world: one engine per core, the membership that they share, and the
+//! turn that drives them.
 
 use std::sync::Arc;
 
@@ -19,18 +20,18 @@ use super::omissions::{Omitted, OmittingObserver};
 use crate::disk::{Disk, Done};
 use crate::world::{node_id, node_index};
 
-/// Those that a process may have: it begins with one, two or three.
+/// The cores that a process may have. It starts with one, two or three.
 pub(super) const CORES: [CoreId; 3] = [CoreId(0), CoreId(1), CoreId(2)];
 
-/// One life of a process.
+/// One incarnation of a node.
 pub(super) struct Process {
     pub(super) member: Member,
     pub(super) workers: Vec<SimWorker>,
     pub(super) number: u64,
-    /// The last table of which the cores know, and the life in which they follow it; nothing before they are in step.
+    /// The last slot table installed on the cores, and the incarnation it was installed under.
     pub(super) follows: Option<(Arc<Table>, Incarnation)>,
     pub(super) frozen_until: Instant,
-    /// The last one that it gave a connection.
+    /// The last stamp given to a connection.
     stamp: u64,
 }
 
@@ -73,23 +74,23 @@ impl SimWorker {
 }
 
 impl Process {
-    /// The life in which it speaks to other nodes.
+    /// The incarnation under which the process talks to peers.
     pub(super) fn life(&self) -> Incarnation {
         Incarnation(self.member.me.incarnation)
     }
 
-    /// The life in which its cores take links; none before they know of a table.
+    /// The incarnation under which the cores accept links. `None` until they have a slot table.
     pub(super) fn answers_as(&self) -> Option<Incarnation> {
         self.follows.is_some().then(|| self.life())
     }
 
-    /// `Clock::stamp`: it grows, whatever the clock does.
+    /// The stamp of a new connection. Stamps increase even if the clock goes back.
     pub(super) fn stamp(&mut self, wall_ms: u64) -> u64 {
         self.stamp = (wall_ms << 16).max(self.stamp + 1);
         self.stamp
     }
 
-    /// Where a connection lands.
+    /// The core that accepts the connection with this number.
     pub(super) fn some_core(&self, number: u64) -> CoreId {
         let cores = u64::from(self.member.me.weight);
         CoreId(u16::try_from(number % cores).expect("few cores"))
@@ -137,7 +138,7 @@ impl World {
         });
     }
 
-    /// Of more than three nodes the fourth has clients alone, and the fifth none.
+    /// In a world with operators the fourth node has no data role and the fifth no session role.
     fn roles_of(&self, node: usize) -> Roles {
         let is_one_of_each = self.has_operators;
         Roles {
@@ -212,19 +213,19 @@ impl World {
         }
     }
 
-    /// None while it is down.
+    /// The cores of a node; none while it is down.
     pub(super) fn cores_of(&self, node: usize) -> impl Iterator<Item = CoreId> + use<> {
         let process = self.processes[node].as_ref();
         let cores = process.map_or(0, |process| process.member.me.weight);
         (0..cores).map(CoreId)
     }
 
-    /// The control executor has its turn: it follows the log, and tells the cores of the newest table.
+    /// Runs the control executor: follows the log and installs the latest slot table on the cores.
     fn attend(&mut self, node: usize) {
         let now = self.now.monotonic;
         let process = self.processes[node].as_mut().expect("it runs");
         if process.member.listen(now) {
-            // Those that did not hear of it are refused.
+            // Peers that are still in the old generation are refused.
             (0..self.processes.len()).for_each(|other| self.cut(node, other));
         }
         let process = self.processes[node].as_mut().expect("it runs");

@@ -1,33 +1,34 @@
-//! What must be true of each list that a subscriber is pushed, whoever owned the slot meanwhile.
+//! The invariants of the lists pushed to a subscriber, across changes of ownership.
 
 use std::collections::BTreeMap;
 
 use rollcall_core::cluster::slots::Counter;
 
-/// What a list shows of one registration: the client's version, and the number of the connection that said so.
+/// One entry of a list: the client's version and the number of the connection that registered it.
 pub(super) type Word = (i64, u64);
 
-/// By registration id.
+/// A pushed list, by registration id.
 pub(super) type List = BTreeMap<String, Word>;
 
-/// A client was told that the owner has what it said.
+/// A registration or removal that the owner confirmed to its client.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Confirmed {
-    /// No list had a higher version then: whichever has one, and is of this ownership or a later one, shows it.
+    /// The highest version of the service at that time. Every higher version of this epoch or a
+    /// later one must reflect the change.
     pub(super) above: i64,
     pub(super) counter: Counter,
-    /// What was registered; nothing if it was taken back.
+    /// The registered entry, or `None` for a removal.
     pub(super) word: Option<Word>,
 }
 
-/// What there is to know about a registration.
+/// What a client knows about one of its registrations.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Registration {
     pub(super) wanted: bool,
-    /// Its client closed this connection and all before it.
+    /// The number of the last connection that the client closed. All earlier ones are closed too.
     pub(super) void: u64,
-    /// Some session was declared gone though it lived, or all may have ended who knew what was taken back: what sessions have of half-open
-    /// connections they declare anew.
+    /// Whether a resync may bring back the registration of a half-open connection: a live session
+    /// was declared dead, or every node that knew of the removal may have crashed.
     pub(super) may_be_declared_anew: bool,
 }
 
@@ -36,16 +37,16 @@ pub(super) struct Registration {
 pub(super) struct Seen {
     pub(super) version: i64,
     pub(super) list: List,
-    /// The highest word on what was gone when it was looked at last.
+    /// The last entry of each registration that has left the list.
     gone: List,
 }
 
-/// What lists of one version of one service show.
+/// The list at each version of each service.
 #[derive(Default)]
 pub(super) struct Versions(BTreeMap<(usize, i64), List>);
 
 impl Versions {
-    /// Equal versions show the same.
+    /// Checks that equal versions have equal lists.
     pub(super) fn check(
         &mut self,
         service: usize,
@@ -67,7 +68,8 @@ impl Versions {
 }
 
 impl Confirmed {
-    /// A list that was made after the answer shows what it was about, unless by an owner that does not know that it is none any more.
+    /// Checks that a list created after the confirmation reflects it. Lists of a deposed owner that
+    /// does not know it yet are exempt.
     pub(super) fn check(
         self,
         id: &str,
@@ -91,7 +93,7 @@ impl Confirmed {
 }
 
 impl Seen {
-    /// A list that is newer than what was seen takes its place, if it may.
+    /// Replaces the list with a newer one, after checking that the change is allowed.
     pub(super) fn take(
         &mut self,
         version: i64,
@@ -105,7 +107,7 @@ impl Seen {
                 return Err(format!("{id} goes back from version {held} to {shown:?}"));
             }
             let must_stay = known.is_some_and(|it| it.wanted && connection > it.void);
-            // Which of its connections says the same is not seen.
+            // Equal versions from different connections count as the same.
             if must_stay && shown.map(|(shown, _)| shown) < Some(held) {
                 return Err(format!(
                     "{id} lives and was shown as {:?}, and is shown as {shown:?}",
@@ -114,7 +116,8 @@ impl Seen {
             }
         }
         for (id, &word) in &list {
-            // A half-open connection's claim of the same version may be older, if clocks hide that: it goes with that connection.
+            // With clock skew, a half-open connection may hold an older registration of the same
+            // version. It is removed when that connection closes.
             let is_half_open = |it: Registration| it.may_be_declared_anew && word.1 <= it.void;
             let is_known = |gone| word == gone && !of(id).is_some_and(is_half_open);
             let was_gone = self

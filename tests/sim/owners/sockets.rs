@@ -1,4 +1,4 @@
-//! Connections of clients: what they ask, what they are answered, and what they are pushed, which is checked.
+//! The client connections of a cluster world: requests, responses, and the checks on every push.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -17,7 +17,7 @@ use super::processes::Process;
 use super::rules::List;
 use crate::world::{node_id, node_index};
 
-/// Where all clients come from.
+/// The address of all clients.
 pub(super) const CLIENTS_AT: SocketAddr =
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)), 4000);
 
@@ -56,10 +56,10 @@ impl World {
         self.open_at(node, number)
     }
 
-    /// A connection of this number to a node, if it takes clients.
+    /// Opens the connection with this number to a node, if the node accepts clients.
     pub(super) fn open_at(&mut self, node: usize, number: u64) -> Option<Wire> {
         let wall_ms = self.now_at(node).wall_ms;
-        // Clients are served when the cores know who has which slot.
+        // A node serves clients once its cores have a slot table.
         let process = self.processes[node].as_mut();
         let process = process.filter(|it| it.follows.is_some() && it.member.me.roles.session)?;
         let core = process.some_core(number);
@@ -124,7 +124,7 @@ impl World {
         reply_to: ReplyTo,
         answer: &Answer,
     ) {
-        // Who is refused asks again, and so does who has waited for too long.
+        // Some responses are lost; the client resends, as it does after a rejection.
         let is_late = !self.calm && self.random.chance(50);
         let is_here = |wire: Wire| (wire.node, wire.connect_id) == (node, connect_id);
         if let Some(there) = &mut self.elsewhere
@@ -147,8 +147,9 @@ impl World {
         }
     }
 
-    /// The highest version that any node has of a service, and whose it is; nothing while the owner is down, or if this node has it alone or is taken
-    /// for gone: then its clients are, too, whatever it tells them.
+    /// The highest version of a service on any node, and the epoch of its slot. `None` while the
+    /// owner is down, if this node has the only copy, or if it was declared dead: then its clients
+    /// count as dead too, whatever it confirms.
     fn newest(&self, id: &DataInfoId, node: usize) -> Option<(i64, Counter)> {
         let table = self.meta.table()?;
         table.session(node_id(node))?;
@@ -169,7 +170,7 @@ impl World {
         Some((newest, row.counter))
     }
 
-    /// Writes a push, and gives what the session hears of it.
+    /// Writes a push and checks it. Returns the events that the session gets in response.
     pub(super) fn push(
         &mut self,
         node: usize,
@@ -226,7 +227,7 @@ impl World {
                 "service {service} goes back from version {former:?} to {version}"
             ));
         }
-        // Whoever knew that it was taken back may be gone.
+        // Every node that knew of the removal may have crashed.
         let is_forgotten = |id: &str| {
             let is_known = self.seen_to_go.as_deref() == Some(id);
             self.has_lived_anew || self.crashes > 1 && !is_known
@@ -258,7 +259,7 @@ impl World {
     }
 }
 
-/// A client asks something.
+/// The event for a client's request.
 pub(super) fn asked(connect_id: ConnectId, request_id: u32, request: Request) -> session::Event {
     let reply_to = ReplyTo {
         protocol: bolt::Protocol::V1,
@@ -273,7 +274,7 @@ pub(super) fn asked(connect_id: ConnectId, request_id: u32, request: Request) ->
     }
 }
 
-/// A push as it leaves, and what the session hears of it: it is taken at once.
+/// Returns the bytes of a push, and the events of a client that acknowledges it at once.
 pub(super) fn written(
     session: &mut Session,
     connect_id: ConnectId,
