@@ -234,7 +234,7 @@ fn java_names_stay_in_the_wire_files() {
     let mut faults = Vec::new();
     for source in rust_sources()
         .into_iter()
-        .filter(|source| source.is_in(OURS) && !source.is_in(&["core/src/message"]))
+        .filter(|source| source.is_in(OURS) && !source.is_in(&["core/src/protocol/sofa"]))
     {
         let code = source
             .lines()
@@ -242,7 +242,7 @@ fn java_names_stay_in_the_wire_files() {
         let java = code.filter(|(_, line)| line.contains("com.alipay."));
         faults.extend(java.map(|(number, _)| {
             format!(
-                "{}:{number}: Java class name: use core/src/message",
+                "{}:{number}: Java class name: use core/src/protocol/sofa",
                 source.path
             )
         }));
